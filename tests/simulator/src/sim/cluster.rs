@@ -17,7 +17,7 @@ use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, FinishedJob, LinkId, PartialSend, RecoveryJob};
-use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
+use memring_engine::now::{ClusterTime, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
 use memring_engine::worker::Worker;
@@ -26,6 +26,7 @@ use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
 use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::frame::{self, AckBatch, LinkRing};
+use memring_protocol::gossip::{Envelope, LoadingNotice};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Refusal};
@@ -441,6 +442,19 @@ impl Cluster {
             if until_names == 0 { 0 } else { until_names + self.random.random_range(0..LOOK_UP_EVERY_US) };
         self.push(until_lookup, SimEvent::Join { node, generation });
         self.wake(node, now_us);
+    }
+
+    /// Tells the running nodes that hear it how far a starting node has loaded its saved items.
+    pub fn announce_loading(&mut self, node: usize, percent: u8) {
+        let envelope = Envelope::new(&self.settings(node).cluster);
+        let packet = envelope.seal_loading(&LoadingNotice { name: self.name(node), percent });
+        let from = self.address_of(node);
+
+        for to in 0..self.size() {
+            if self.is_up(to) && self.network.hears(node, to) {
+                self.operate(to, |control, now, effects| control.on_packet(now, from, &packet, effects));
+            }
+        }
     }
 
     /// Reads a node's wall clock.
@@ -1102,8 +1116,8 @@ impl Cluster {
     }
 
     fn on_clock(&mut self, node: usize, generation: u64) {
-        let own = LocalClock { wall: self.wall_clock(node), suspended: Duration::ZERO };
-        self.on_control(node, generation, |control, now, effects| control.read_clock(now, own, effects));
+        let wall = self.wall_clock(node);
+        self.on_control(node, generation, |control, now, _| control.read_clock(now, wall));
         if self.hosts[node].generation == generation {
             self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         }
@@ -1371,7 +1385,7 @@ impl Cluster {
                 for delay in delays {
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    let delay = delay + self.sending_us(node, to.thread, bytes.len());
+                    let delay = delay + self.transfer_us((node, to.node, to.thread), bytes.len());
                     self.push(delay, SimEvent::Answer { to, from: node, bytes: bytes.clone() });
                 }
             }
@@ -1430,7 +1444,7 @@ impl Cluster {
                     self.network.record_arrival(from.node, to, self.now_us + delay);
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
-                    let delay = delay + self.sending_us(from.node, from.thread, bytes.len());
+                    let delay = delay + self.transfer_us((from.node, to, from.thread), bytes.len());
                     self.push(delay, SimEvent::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }

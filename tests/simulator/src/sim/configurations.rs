@@ -130,7 +130,10 @@ pub fn run_any_configuration_through_outage(seed: u64) -> SimReport {
 
     let mut clients = configuration.clients(seed, OUTAGE_PAUSE);
     plan.run(&mut cluster, &mut clients);
-    cluster.disks.iter_mut().flatten().for_each(|disk| disk.fails = false);
+    for disk in cluster.disks.iter_mut().flatten() {
+        disk.fails = false;
+        disk.flip_bit();
+    }
 
     let log = format!("{plan:?}");
     let until_us = cluster.now_us() + HEALS_WITHIN.as_micros() as u64;

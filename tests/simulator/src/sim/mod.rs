@@ -25,6 +25,7 @@ pub mod availability;
 pub mod cluster;
 pub mod collisions;
 pub mod configurations;
+pub mod congestion;
 pub mod connection;
 pub mod connection_order;
 pub mod contention;

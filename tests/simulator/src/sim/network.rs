@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::congestion::{CongestedLinks, Congestion, Stream};
+
 /// How often each kind of fault or rare case occurred.
 pub type Coverage = BTreeMap<&'static str, u64>;
 
@@ -81,6 +83,7 @@ pub struct SimNetwork {
     slow_links: BTreeMap<(usize, usize), u64>,
     /// The share of the gossip packets from one node to another that are lost.
     lossy_links: BTreeMap<(usize, usize), f64>,
+    congested: Option<CongestedLinks>,
     /// When the last frame from one node to another arrives.
     arrivals_us: BTreeMap<(usize, usize), u64>,
     /// Counts of the lost, duplicated and reordered messages and the resets, apart from those of cuts.
@@ -98,6 +101,7 @@ impl SimNetwork {
             slow: BTreeMap::new(),
             slow_links: BTreeMap::new(),
             lossy_links: BTreeMap::new(),
+            congested: None,
             arrivals_us: BTreeMap::new(),
             coverage: Coverage::new(),
             random: StdRng::seed_from_u64(seed),
@@ -134,8 +138,20 @@ impl SimNetwork {
         self.lossy_links.insert((from, to), share);
     }
 
+    /// Fills all links with other traffic, or changes how full they are.
+    pub fn congest(&mut self, congestion: Congestion) {
+        let seed = self.random.random();
+        self.congested.get_or_insert_with(|| CongestedLinks::new(congestion, seed)).congestion = congestion;
+    }
+
+    /// Returns how long congestion delays a frame that leaves its node at `sent_us`.
+    pub(super) fn congestion_us(&mut self, stream: Stream, sent_us: u64) -> u64 {
+        self.congested.as_mut().map_or(0, |links| links.frame_delay_us(stream, sent_us))
+    }
+
     /// Removes all cuts, extra losses and extra delays.
     pub fn heal(&mut self) {
+        self.congested = None;
         self.cut.clear();
         self.slow_links.clear();
         self.lossy_links.clear();
@@ -153,7 +169,11 @@ impl SimNetwork {
         if !self.hears(from, to) || self.random.random_bool(loss) {
             return Delivery::Dropped;
         }
-        let delay = self.delay_between(from, to);
+        let Some(queued_us) = self.congested.as_mut().map_or(Some(0), CongestedLinks::packet_delay_us) else {
+            return Delivery::Dropped;
+        };
+
+        let delay = queued_us + self.delay_between(from, to);
         if self.random.random_bool(self.conditions.duplicate) {
             self.record("messages doubled");
             return Delivery::Arrives(vec![delay, self.delay_between(from, to)]);

@@ -12,6 +12,7 @@ use memring_protocol::text::{Response, TextLimits};
 use rand::RngExt;
 
 use super::{CONTROL, Cluster, SimEvent, ThreadAddr};
+use crate::sim::congestion::Stream;
 use crate::sim::wire;
 
 /// The most requests that start in one loop iteration.
@@ -101,7 +102,8 @@ impl Cluster {
             && queue.window.is_open()
             && let Some((operation, line)) = queue.waiting.pop_front()
         {
-            let share = queue.window.start(&wire::command_of(&wire::text_request(&line), &limits));
+            let kept_value_bytes = || running.workers[to.thread].kept_value_bytes();
+            let share = queue.window.start(&wire::command_of(&wire::text_request(&line), &limits), kept_value_bytes);
             queue.admitted.insert(operation, share);
             next_turn_us = queue.add_work(self.now_us, capacity, line.len());
             self.deadlines.on_request(operation, &line);
@@ -139,8 +141,15 @@ impl Cluster {
         Some(queue.add_work(self.now_us, capacity, bytes))
     }
 
+    /// Returns how many microseconds a frame waits in queues, in its node and in the network.
+    pub(super) fn transfer_us(&mut self, stream: Stream, bytes: usize) -> u64 {
+        let (sender, _, thread) = stream;
+        let sending_us = self.sending_us(sender, thread, bytes);
+        sending_us + self.network.congestion_us(stream, self.now_us + sending_us)
+    }
+
     /// Returns after how many microseconds a frame has left its node.
-    pub(super) fn sending_us(&mut self, node: usize, thread: usize, bytes: usize) -> u64 {
+    fn sending_us(&mut self, node: usize, thread: usize, bytes: usize) -> u64 {
         let Some(capacity) = self.capacities[node].filter(|_| thread != CONTROL) else { return 0 };
         let Some(running) = &mut self.hosts[node].running else { return 0 };
 

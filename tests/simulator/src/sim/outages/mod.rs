@@ -40,7 +40,7 @@ use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
 /// The cases that a long run of seeds must cover.
-pub const COVERAGE: [&str; 14] = [
+pub const COVERAGE: [&str; 15] = [
     "long crash",
     "long stop",
     "long hang",
@@ -55,6 +55,7 @@ pub const COVERAGE: [&str; 14] = [
     "-I differs",
     "timeouts differ",
     "last release",
+    "slow start",
 ];
 
 /// How long the cluster may take to heal after the last fault. Two rings merge after a minute.

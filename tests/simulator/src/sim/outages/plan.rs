@@ -28,6 +28,12 @@ const LASTS_MS: [Range<u64>; 5] = [300..3_000, 3_000..9_000, 9_000..18_000, 18_0
 /// How long a node may wait after SIGTERM.
 const STOP_WAIT: Duration = seconds(1);
 
+/// A node that was stopped for at least this long spends the second half of that time on loading its items.
+const SLOW_START_MS_MIN: u64 = 18_000;
+
+/// How often it tells the others of its progress.
+const LOADING_NOTICE_EVERY_MS: usize = 3_000;
+
 /// What happens to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeFault {
@@ -126,6 +132,7 @@ impl OutagePlan {
     pub fn run(&self, cluster: &mut Cluster, clients: &mut dyn OutageClients) {
         let mut times: Vec<u64> =
             self.faults.iter().flat_map(|fault| [fault.during_ms.start, fault.during_ms.end]).collect();
+        times.extend(self.faults.iter().flat_map(PlannedFault::loading_notices_ms));
         times.sort_unstable();
         times.dedup();
 
@@ -144,6 +151,8 @@ impl OutagePlan {
                     planned.begin(cluster);
                 } else if planned.during_ms.end == at_ms {
                     planned.end(cluster, clients);
+                } else if planned.loading_notices_ms().any(|notice_ms| notice_ms == at_ms) {
+                    planned.announce_loading(cluster, at_ms);
                 }
             }
             self.cut_links(cluster, at_ms);
@@ -182,6 +191,25 @@ impl OutagePlan {
 }
 
 impl PlannedFault {
+    /// Returns when the node loads its items. That takes no time after most faults.
+    fn loading_ms(&self) -> Range<u64> {
+        let Range { start, end } = self.during_ms;
+        let is_slow = self.fault == NodeFault::Stop && end - start >= SLOW_START_MS_MIN;
+        if is_slow { start.midpoint(end)..end } else { end..end }
+    }
+
+    fn loading_notices_ms(&self) -> impl Iterator<Item = u64> {
+        self.loading_ms().step_by(LOADING_NOTICE_EVERY_MS)
+    }
+
+    fn announce_loading(&self, cluster: &mut Cluster, at_ms: u64) {
+        if cluster.has_saved_items(self.node) {
+            let Range { start, end } = self.loading_ms();
+            cluster.announce_loading(self.node, ((at_ms - start) * 100 / (end - start)) as u8);
+            cluster.network.record("slow start");
+        }
+    }
+
     fn begin(&self, cluster: &mut Cluster) {
         match self.fault {
             NodeFault::Crash => cluster.crash(self.node),
@@ -200,7 +228,9 @@ impl PlannedFault {
                     cluster.crash(self.node);
                 }
                 clients.before_start(cluster, self.node);
-                cluster.start(self.node);
+
+                let loading_ms = self.loading_ms();
+                cluster.start_after_loading(self.node, millis(loading_ms.end - loading_ms.start));
             }
             NodeFault::Hang => cluster.resume(self.node),
             NodeFault::Freeze => cluster.thaw(self.node),
