@@ -3,11 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_engine::state::Settings;
+use memring_protocol::level::Level;
 use memring_protocol::text::Response;
 use memring_tests::sim::cluster::Capacity;
+use memring_tests::sim::congestion::Congestion;
 use memring_tests::sim::measurements::for_seeds;
+use memring_tests::sim::seeds::env_number;
 use memring_tests::sim::steps::{is_error, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 const ALL: [usize; 3] = [0, 1, 2];
 const KEYS: u64 = 200;
@@ -122,6 +128,58 @@ fn assert_overload_is_harmless(capacity: Capacity, seed: u64) {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_saturated_network_fails_no_request() {
     for_seeds(2, |seed| assert_overload_is_harmless(SLOW_NETWORK, seed));
+}
+
+#[test]
+fn no_read_misses_on_full_links() {
+    for_seeds(env_number("SIM_SEEDS").unwrap_or(2), |seed| {
+        let mut random = StdRng::seed_from_u64(seed);
+        let size = random.random_range(3..=5);
+        let is_level_one = size > 3 && random.random();
+        let reads_one: fn(&mut Settings) = |settings| settings.read = Some(Level::One);
+        let adjust = if is_level_one { reads_one } else { |_: &mut Settings| {} };
+        let capacity = Capacity { megabytes_per_s: random.random_range(1..=6), ..AMPLE };
+        let mut cluster = cluster_of(ClusterOptions { adjust, ..ClusterOptions::ring_of(size) }, capacity, seed);
+
+        let pages = [1, 5, 50][random.random_range(0..3)];
+        let page = "1".repeat(random.random_range(100..10_000));
+        (0..pages).for_each(|number| cluster.set(0, &format!("page-{number}"), &page));
+        cluster.run_for(seconds(1));
+
+        // At level one, a replica's reads need no link.
+        let replicas = cluster.replicas_of(0, "page-0");
+        let nodes: Vec<usize> = (0..size).filter(|node| !is_level_one || !replicas.contains(node)).collect();
+
+        let mut clients = Clients::default();
+        let each = random.random_range(5..50);
+        let mut read_for = |cluster: &mut Cluster, time| {
+            let tally = clients.run(cluster, &nodes, each, time, |number| format!("get page-{}", number % pages));
+            assert!(tally.failed == 0 && tally.done > 0, "seed {seed}, {size} nodes, {pages} keys: {tally:?}");
+        };
+
+        // A queue drops packets only once it is full.
+        let queue_us = random.random_range(30_000..=100_000);
+        let filling = Congestion { queue_us, loss: 0.0, delay_max_us: 600_000 };
+        cluster.network.congest(filling);
+        read_for(&mut cluster, millis(500));
+
+        cluster.network.congest(Congestion { loss: random.random_range(0.01..0.1), ..filling });
+        read_for(&mut cluster, seconds(25));
+    });
+}
+
+#[test]
+fn reads_fail_fast_again_soon_after_congested_peers_have_died() {
+    let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, 1);
+    cluster.network.congest(Congestion { queue_us: 100_000, loss: 0.0, delay_max_us: 100_000 });
+    Clients::default().run(&mut cluster, &[0], 10, seconds(1), |number| format!("get key-{}", number % KEYS));
+
+    cluster.pause(1);
+    cluster.pause(2);
+    cluster.run_for(seconds(4));
+
+    let (_, took) = cluster.timed(0, "get key-0");
+    assert!(took < millis(100), "{took:?}");
 }
 
 #[test]

@@ -12,6 +12,9 @@
 //! A replica with a witness record counts like any other, and the read goes on until a replica has sent the value. If
 //! none has it, the read is a miss.
 //!
+//! A query on a congested link can *stall*. The read then goes on as if it were lost, but still accepts its reply, and
+//! waits for that instead of giving up.
+//!
 //! The worker sends the queries, passes in the replies, and handles timeouts.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry};
@@ -103,6 +106,8 @@ pub struct ReadOp {
     waiting: u64,
     /// Those of `waiting` that were queried for the value.
     waiting_for_value: u64,
+    /// The replicas whose queries have stalled. They are not in `waiting`.
+    stalled: u64,
     /// The replicas that have answered. A refusal is no answer.
     answered: u64,
     /// Those of `answered` that hold an item or a tombstone.
@@ -154,6 +159,7 @@ impl ReadOp {
             needed: needed.clamp(1, REPLICAS_MAX + 1) as u32,
             waiting: 0,
             waiting_for_value: 0,
+            stalled: 0,
             answered: 0,
             holders: 0,
             answers: 0,
@@ -253,7 +259,7 @@ impl ReadOp {
 
         if !self.is_retry_withheld {
             let step = self.decide();
-            if step != retry || !self.has_missed() || self.lacks_holder() {
+            if step != retry || !self.is_miss_acceptable() {
                 return step;
             }
             self.is_retry_withheld = true;
@@ -292,11 +298,13 @@ impl ReadOp {
         // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
         let Some(index) = self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) else {
             if self.has_missed() && !self.may_have_moved {
-                return self.conclude();
+                return if self.lacks_holder() && self.stalled != 0 { None } else { self.conclude() };
             }
             // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
-            let step = if self.is_disputed { ReadStep::Repair } else { ReadStep::Unmet };
-            return Some(self.finish(step));
+            if self.is_disputed {
+                return Some(self.finish(ReadStep::Repair));
+            }
+            return self.give_up(ReadStep::Unmet);
         };
 
         // One value is enough, so the other replicas send only their version, the "digest".
@@ -319,14 +327,13 @@ impl ReadOp {
         }
 
         let bit = 1 << index;
-        if self.waiting & bit == 0 {
+        if (self.waiting | self.stalled) & bit == 0 {
             return;
         }
 
         let wanted_value = self.waiting_for_value & bit != 0;
-        self.waiting &= !bit;
-        self.pending -= 1;
-        self.waiting_for_value &= !bit;
+        self.stop_awaiting(bit);
+        self.stalled &= !bit;
 
         let version = match result {
             ReadResult::Refused(refusal) => {
@@ -377,6 +384,23 @@ impl ReadOp {
         self.on_result(from, ReadResult::Refused(Refusal::Busy));
     }
 
+    /// Records that a queried replica has fallen silent on a congested link, so that its reply may still arrive.
+    pub fn on_stalled(&mut self, from: Slot) {
+        // A probe only saves time, and a second opinion on a miss is not worth the wait.
+        if self.probe == Probe::Sent && self.candidates[1] == from || self.is_miss_acceptable() {
+            return self.on_lost(from);
+        }
+
+        let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
+        self.stalled |= self.waiting & 1 << index;
+        self.stop_awaiting(1 << index);
+    }
+
+    /// Whether the read has a query that has stalled.
+    pub fn has_stalled(&self) -> bool {
+        self.stalled != 0
+    }
+
     /// The replica that [`ReadOp::on_slow`] would query.
     pub fn hedge_target(&self) -> Option<Slot> {
         self.candidates.get(self.queried).copied().filter(|_| !self.finished)
@@ -388,12 +412,19 @@ impl ReadOp {
             return None;
         }
         let index = self.next_candidate()?;
-        Some(self.query(index, ReadMode::Value))
+        let has_value = !self.has_missed() && matches!(self.newest, NewestValue::Found(..));
+        Some(self.query(index, if has_value { ReadMode::Digest } else { ReadMode::Value }))
     }
 
     /// Whether one copy had no item, and the read waits for a second answer.
     pub fn has_missed(&self) -> bool {
         self.miss_retry == MissRetry::Taken && self.answers > 0
+    }
+
+    /// Whether the level is met by a miss, and no replica has said that the item exists.
+    #[inline]
+    pub fn is_miss_acceptable(&self) -> bool {
+        self.has_missed() && !self.lacks_holder()
     }
 
     /// Whether the item is known to exist, and all that have answered lack its value.
@@ -462,7 +493,7 @@ impl ReadOp {
         Some(match self.next_candidate() {
             Some(index) => self.query(index, ReadMode::Value),
             None if self.is_disputed => self.finish(ReadStep::Repair),
-            None => self.finish(ReadStep::Answer(None)),
+            None => self.give_up(ReadStep::Answer(None))?,
         })
     }
 
@@ -487,6 +518,7 @@ impl ReadOp {
 
         self.is_last_resort = true;
         self.queried = 0;
+        self.stalled = 0;
         self.next_candidate()
     }
 
@@ -552,6 +584,18 @@ impl ReadOp {
         self.holders &= !(1 << index);
         self.answers -= 1;
         Some(self.query(index, ReadMode::Value))
+    }
+
+    #[inline]
+    fn stop_awaiting(&mut self, bit: u64) {
+        self.pending -= u32::from(self.waiting & bit != 0);
+        self.waiting &= !bit;
+        self.waiting_for_value &= !bit;
+    }
+
+    /// Ends the read without a value, unless a stalled query may still bring one.
+    fn give_up(&mut self, step: ReadStep) -> Option<ReadStep> {
+        (self.stalled == 0).then(|| self.finish(step))
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {

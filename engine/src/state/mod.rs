@@ -49,8 +49,8 @@ use self::members::{Heartbeat, PeerFeatures, PeerHealth, Topologies};
 pub use self::persistence::{LossCause, Losses, Persistence, alone, header, saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{
-    ClientPorts, Levels, LevelsView, LiveLevels, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceView,
-    Settings, TlsSettings, UnmetPolicy,
+    BufferLimits, ClientPorts, Levels, LevelsView, LiveLevels, MemcachedCompatSettings, MemoryPortion, Namespace,
+    NamespaceView, Settings, TlsSettings, UnmetPolicy,
 };
 use self::settings::{KeeperCounts, ShareConfig};
 pub(crate) use self::telemetry::NamespaceReads;

@@ -3,6 +3,7 @@
 //! An operation never calls the one that waits for it. It queues its result, and the dispatcher passes that on before
 //! the worker takes its next input.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use memring_messages::{Message, Reply, WriteSource, may_report_progress};
@@ -142,17 +143,31 @@ impl Dispatcher {
 
         // If a peer has become silent or has failed since it was called, its calls are retried elsewhere.
         for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
-            if ctx.shared.peers.may_query(ctx.topology, slot) {
-                continue;
-            }
-            for call in ctx.calls.take_reroutable(peer) {
-                ctx.counters.calls_rerouted.increment();
-                self.on_answer(ctx, call, None);
+            if !ctx.shared.peers.may_query(ctx.topology, slot) {
+                self.reroute(ctx, slot, peer);
             }
         }
 
         for call in ctx.calls.expired(ctx.now.mono) {
             self.on_answer(ctx, call, None);
+        }
+    }
+
+    /// Continues the operations that wait for a silent peer without it.
+    #[cold]
+    fn reroute(&mut self, ctx: &mut Context<'_>, slot: Slot, peer: SocketAddr) {
+        let now = ctx.mono();
+        let may_be_congested = ctx.shared.peers.was_congested(ctx.topology, slot, ctx.worker, now);
+
+        for call in ctx.calls.take_reroutable(peer, may_be_congested) {
+            ctx.counters.calls_rerouted.increment();
+            self.on_answer(ctx, call, None);
+        }
+
+        for read_id in ctx.calls.unanswered_reads(peer) {
+            if self.commands.reads.on_stalled(ctx, read_id, slot) {
+                ctx.calls.on_stalled_read(now);
+            }
         }
     }
 

@@ -94,7 +94,7 @@ impl Worker {
             counters: shared.telemetry.counters.of_worker(number),
             namespace_reads: shared.telemetry.namespace_reads.of_worker(number),
             topology: None,
-            calls: Calls::new(number, shared.peers.replies_of(number), shared.settings().in_flight_bytes_max()),
+            calls: Calls::new(number, shared.peers.replies_of(number), shared.settings().lag_limits()),
             shared,
             number,
             timers,
@@ -288,7 +288,13 @@ impl Worker {
 
     /// Whether requests to a peer wait in a queue: in this node, in the network or in the peer.
     pub fn has_congested_peer(&mut self, now: Mono) -> bool {
-        self.calls.peers.any_is_congested(now)
+        self.calls.is_any_congested(now)
+    }
+
+    /// Returns the mean size of the values that recent touches and appends have kept. It comes from the writes that this
+    /// worker has led, which are a sample of those in the cluster.
+    pub fn kept_value_bytes(&self) -> usize {
+        self.dispatcher.commands.writes.leader.kept_value_bytes
     }
 
     /// Returns the number of operations in flight. Tests use it to wait until the worker is idle.

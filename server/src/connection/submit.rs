@@ -149,7 +149,8 @@ impl Connection {
                     }
                 } else {
                     clients.traffic.count_started();
-                    let share = command.map(|command| window.borrow_mut().start(command)).unwrap_or_default();
+                    let start = |command| window.borrow_mut().start(command, || self.thread.kept_value_bytes());
+                    let share = command.map(start).unwrap_or_default();
                     let pending = PendingReply { part, label: label.get(), started: now.mono, share };
                     let footprint = early_footprint.unwrap_or_else(|| replies.footprint_of(request));
                     replies.start(pending, footprint);

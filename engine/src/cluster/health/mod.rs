@@ -11,6 +11,8 @@ mod record;
 
 use std::time::Duration;
 
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
+
 pub use self::latency::{Latency, LatencySums, compare_latencies};
 pub use self::record::PeerRecord;
 
@@ -50,10 +52,17 @@ const SLOW_FACTOR: u64 = 5;
 const SLOW_US_MIN: u64 = 5_000;
 
 /// A reply that takes this long has waited in a queue.
-const QUEUED_US: u64 = 20_000;
+pub const QUEUED_US: u64 = 20_000;
 
 /// A peer that has not answered for this long may be dead, and so does not count as busy.
 const QUIET_US: u64 = 100_000;
+
+/// How long after its last congested reply a silent peer may still be merely congested. On a full link TCP loses the same
+/// segment several times, and doubles its wait each time.
+pub const CONGESTION_REMEMBERED_FOR: Duration = Duration::from_secs(3);
+
+/// The memory that a leader holds for a write, besides its value.
+pub const WRITE_OVERHEAD_BYTES: usize = 512;
 
 /// How far a replica may be behind, beyond the writes that clients wait for.
 const LAG_BYTES_MAX: usize = 4 << 20;
@@ -73,7 +82,8 @@ pub enum Verdict {
     Slow,
     /// Its connection was lost, or it has just begun to answer again. It is used only if no other replica is left.
     Unstable,
-    /// It does not answer, so it gets only pings. A write that cannot do without it waits for its return.
+    /// It does not answer, so it gets only pings. A write that cannot do without it waits for its return. So does such a
+    /// read, within [`CONGESTION_REMEMBERED_FOR`].
     Silent,
     /// It has been silent for long. What cannot do without it fails at once.
     Unreachable,
@@ -87,7 +97,7 @@ impl Verdict {
     }
 }
 
-/// What a worker's latest calls show about the queue on its link to a peer.
+/// What a thread's latest calls show about the queue on its link to a peer.
 #[derive(Clone, Copy, Debug)]
 pub struct Queue {
     /// The latency of the last reply.
@@ -111,9 +121,38 @@ impl Queue {
     }
 }
 
-/// Whether so many writes wait for a replica's acknowledgement that it gets hints for those that can do without it.
-#[inline]
-pub fn is_lagging(unacknowledged_bytes: usize, latency_us: u64, in_flight_bytes_max: usize) -> bool {
-    unacknowledged_bytes > LATE_LAG_BYTES_MAX
-        && (latency_us >= LATE_US || unacknowledged_bytes > in_flight_bytes_max + LAG_BYTES_MAX)
+/// The writes that wait for a replica's acknowledgement.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lag {
+    /// The bytes of all, where a long one counts as much as the longest that is sent in one frame.
+    pub bytes: usize,
+    /// The whole size of the long ones, which have a queue of their own on the link.
+    pub long_bytes: usize,
+}
+
+/// What a worker's admission and its links allow.
+#[derive(Clone, Copy, Debug)]
+pub struct LagLimits {
+    /// The most bytes of client requests in flight.
+    pub in_flight_bytes: usize,
+    /// The most bytes of long requests in a link's queue.
+    pub link_queue_bytes: usize,
+}
+
+impl Lag {
+    /// Returns the lag of one write, whose size includes [`WRITE_OVERHEAD_BYTES`].
+    #[inline]
+    pub fn of_write(bytes: usize) -> Self {
+        const SHORT_BYTES_MAX: usize = WRITE_OVERHEAD_BYTES + UNFRAGMENTED_BYTES_MAX;
+        Self { bytes: bytes.min(SHORT_BYTES_MAX), long_bytes: if bytes > SHORT_BYTES_MAX { bytes } else { 0 } }
+    }
+
+    /// Whether the replica gets hints for the writes that can do without it. Half of the link's queue then remains for
+    /// those that cannot.
+    #[inline]
+    pub fn is_excessive(self, latency_us: u64, limits: LagLimits) -> bool {
+        let is_behind = self.bytes > LATE_LAG_BYTES_MAX
+            && (latency_us >= LATE_US || self.bytes > limits.in_flight_bytes + LAG_BYTES_MAX);
+        is_behind || self.long_bytes > limits.link_queue_bytes / 2
+    }
 }

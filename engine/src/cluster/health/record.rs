@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use super::latency::Latency;
-use super::{PARTIAL_SILENCE_MAX, RELAPSE_WINDOW, SILENCE_MAX, TRIAL_MAX, TRIAL_MIN, UNREACHABLE_AFTER, Verdict};
+use super::{
+    PARTIAL_SILENCE_MAX, Queue, RELAPSE_WINDOW, SILENCE_MAX, TRIAL_MAX, TRIAL_MIN, UNREACHABLE_AFTER, Verdict,
+};
 use crate::now::Mono;
 
 /// What this node has measured of one peer.
@@ -20,6 +22,8 @@ pub struct PeerRecord {
     last_ping: Option<Mono>,
     /// When the last answered ping was sent.
     answered_at: Option<Mono>,
+    /// The latency of the last pong, and the lowest of all.
+    ping_queue: Option<Queue>,
     /// When the peer last answered a worker.
     progress_at: Option<Mono>,
     outage: Option<Outage>,
@@ -77,6 +81,11 @@ impl PeerRecord {
         self.outage.is_none_or(|outage| matches!(outage.phase, Phase::TrialSince(_)))
     }
 
+    /// Whether the last pong came through a congested link.
+    pub fn is_congested(&self) -> bool {
+        self.ping_queue.is_some_and(Queue::is_congested)
+    }
+
     /// How many outages have begun.
     pub fn outages(&self) -> u64 {
         self.outages
@@ -93,6 +102,10 @@ impl PeerRecord {
         self.waiting_since = None;
         self.answered_at = self.answered_at.max(Some(sent));
         self.latency.on_pong(now.since(sent));
+
+        let latency_us = now.since(sent).as_micros() as u64;
+        let round_trip_us = self.ping_queue.map_or(latency_us, |queue| queue.round_trip_us.min(latency_us));
+        self.ping_queue = Some(Queue { latency_us, age_us: 0, round_trip_us });
 
         let trial = self.trial();
         let Some(outage) = self.outage.as_mut().filter(|outage| sent >= outage.last_fault) else {

@@ -267,6 +267,10 @@ impl PeerMonitor {
         self.apply_lost_links();
         self.shared.peers.note_heard(from, now.mono);
         self.update(from, |health| health.on_pong(now.mono, sent));
+
+        if self.peers.get(&from).is_some_and(|peer| peer.health.is_congested()) {
+            self.shared.peers.note_congested_pong(from, now.mono);
+        }
     }
 
     /// Records the status in a peer's ping or pong, and applies its flushes.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
-use crate::cluster::health::{Queue, is_lagging};
+use crate::cluster::health::{CONGESTION_REMEMBERED_FOR, Lag, LagLimits, QUEUED_US, Queue};
 use crate::now::Mono;
 
 /// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no CPU time.
@@ -51,11 +51,19 @@ impl Measurements {
         self.of(slot).queue(now).is_busy()
     }
 
+    /// Whether the member has replied through a congested link a moment ago.
+    pub(super) fn was_congested(&self, now: Mono, slot: Slot) -> bool {
+        now.0 < self.of(slot).congested_until.load(Ordering::Relaxed)
+    }
+
     #[inline]
-    pub(crate) fn is_lagging(&self, slot: Slot, in_flight_bytes_max: usize) -> bool {
+    pub(crate) fn is_lagging(&self, slot: Slot, limits: LagLimits) -> bool {
         let stats = self.of(slot);
-        let unacknowledged_bytes = stats.unacknowledged_bytes.load(Ordering::Relaxed) as usize;
-        is_lagging(unacknowledged_bytes, stats.latency_us.load(Ordering::Relaxed), in_flight_bytes_max)
+        let lag = Lag {
+            bytes: stats.unacknowledged_bytes.load(Ordering::Relaxed) as usize,
+            long_bytes: stats.unacknowledged_long_bytes.load(Ordering::Relaxed) as usize,
+        };
+        lag.is_excessive(stats.latency_us.load(Ordering::Relaxed), limits)
     }
 
     pub(crate) fn any_is_congested(&self, now: Mono) -> bool {
@@ -108,14 +116,21 @@ impl Measurements {
     /// Adds a replicated write to the member's lag.
     #[inline]
     pub(crate) fn add_lag(&self, slot: Slot, write_bytes: u32) {
-        add(&self.of(slot).unacknowledged_bytes, write_bytes.into());
+        let (stats, lag) = (self.of(slot), Lag::of_write(write_bytes as usize));
+        add(&stats.unacknowledged_bytes, lag.bytes as u64);
+        if lag.long_bytes > 0 {
+            add(&stats.unacknowledged_long_bytes, lag.long_bytes as u64);
+        }
     }
 
     /// Removes a write from the member's lag, because it is acknowledged or lost.
     #[inline]
     pub(crate) fn remove_lag(&self, slot: Slot, write_bytes: u32) {
-        let lag = &self.of(slot).unacknowledged_bytes;
-        lag.store(lag.load(Ordering::Relaxed) - u64::from(write_bytes), Ordering::Relaxed);
+        let (stats, lag) = (self.of(slot), Lag::of_write(write_bytes as usize));
+        subtract(&stats.unacknowledged_bytes, lag.bytes as u64);
+        if lag.long_bytes > 0 {
+            subtract(&stats.unacknowledged_long_bytes, lag.long_bytes as u64);
+        }
     }
 
     /// Records a request that needs other nodes too, so that its latency does not reflect on the member.
@@ -150,6 +165,9 @@ impl Measurements {
         stats.sampled_at.store(now.0, Ordering::Relaxed);
         stats.latency_us.store(latency_us, Ordering::Relaxed);
 
+        if latency_us >= QUEUED_US {
+            stats.note_congestion(now);
+        }
         if latency_us < stats.lowest_us.load(Ordering::Relaxed) {
             stats.lowest_us.store(latency_us, Ordering::Relaxed);
         }
@@ -208,10 +226,14 @@ pub(super) struct PeerMeasurements {
     /// The last sample of the queue, and when it was taken.
     latency_us: AtomicU64,
     sampled_at: AtomicU64,
+    /// Until when the last congested reply counts.
+    congested_until: AtomicU64,
     /// The lowest latency in this interval and in the last one.
     lowest_us: AtomicU64,
     previous_lowest_us: AtomicU64,
+    /// The two parts of the member's [`Lag`].
     unacknowledged_bytes: AtomicU64,
+    unacknowledged_long_bytes: AtomicU64,
 }
 
 impl PeerMeasurements {
@@ -220,6 +242,13 @@ impl PeerMeasurements {
             latency_us: self.latency_us.load(Ordering::Relaxed),
             age_us: now.0.saturating_sub(self.sampled_at.load(Ordering::Relaxed)),
             round_trip_us: self.lowest_us.load(Ordering::Relaxed).min(self.previous_lowest_us.load(Ordering::Relaxed)),
+        }
+    }
+
+    #[cold]
+    fn note_congestion(&self, now: Mono) {
+        if self.queue(now).is_congested() {
+            self.congested_until.store(now.after(CONGESTION_REMEMBERED_FOR).0, Ordering::Relaxed);
         }
     }
 
@@ -261,4 +290,9 @@ impl PeerMeasurements {
 #[inline]
 fn add(counter: &AtomicU64, count: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(count), Ordering::Relaxed);
+}
+
+#[inline]
+fn subtract(counter: &AtomicU64, count: u64) {
+    counter.store(counter.load(Ordering::Relaxed) - count, Ordering::Relaxed);
 }

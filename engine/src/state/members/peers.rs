@@ -13,9 +13,9 @@ use litemap::LiteMap;
 use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
-use super::SharedMap;
 use super::measurements::Measurements;
-use crate::cluster::health::{HEARD_FOR, LatencySums, Verdict};
+use super::{SharedMap, Topology};
+use crate::cluster::health::{CONGESTION_REMEMBERED_FOR, HEARD_FOR, LatencySums, Verdict};
 use crate::cluster::links::LinkMap;
 use crate::now::Mono;
 
@@ -34,6 +34,8 @@ pub(crate) struct PeerHealth {
     lost: SharedMap<SocketAddr, Mono>,
     /// When each peer's last ping or pong has arrived.
     heard_at: SharedMap<SocketAddr, Mono>,
+    /// When each peer's last pong has arrived through a congested link.
+    congested_at: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
     replies: Mutex<LiteMap<u16, Arc<Measurements>>>,
     /// How often this node began to avoid a peer.
@@ -97,6 +99,19 @@ impl PeerHealth {
         self.heard_at.insert(peer, now);
     }
 
+    pub(crate) fn note_congested_pong(&self, peer: SocketAddr, now: Mono) {
+        self.congested_at.insert(peer, now);
+    }
+
+    /// Whether a member that is up has replied through a congested link a moment ago, to this worker or to a ping. Pongs
+    /// count, because a peer that is avoided gets no other requests.
+    pub(crate) fn was_congested(&self, topology: &Topology, slot: Slot, worker: u16, now: Mono) -> bool {
+        let pong_at = topology.peer(slot).and_then(|peer| self.congested_at.get(&peer.address).map(|at| *at));
+        let has_congested_pong = pong_at.is_some_and(|at| now.since(at) < CONGESTION_REMEMBERED_FOR);
+
+        topology.is_up(slot) && (has_congested_pong || self.replies_of(worker).was_congested(now, slot))
+    }
+
     /// Whether a leader has recently sent a ping, a pong or a write.
     pub(crate) fn is_heard(&self, slot: Slot, peer: SocketAddr, now: Mono) -> bool {
         let pinged_at = self.heard_at.get(&peer).map(|at| *at);
@@ -124,6 +139,7 @@ impl PeerHealth {
 
     pub(crate) fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
         self.heard_at.retain(|peer, _| keep(peer));
+        self.congested_at.retain(|peer, _| keep(peer));
         self.verdicts.retain(|peer, verdict| {
             let is_kept = keep(peer);
             if !is_kept {

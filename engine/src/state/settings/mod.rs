@@ -8,9 +8,11 @@
 //! | `live_levels` | the configured consistency levels, which a reload can replace |
 //! | `levels` | the level of a key, and how many copies that takes in the current ring |
 //! | `memory`, `portion` | changes of the memory limit and the shares of namespaces; a share in bytes or percent |
+//! | `buffers` | the limits of the memory outside the store |
 //! | `keeper_counts` | how many replicas keep a cold item |
 //! | `eviction` | the eviction policy of each namespace |
 
+mod buffers;
 mod eviction;
 mod keeper_counts;
 mod levels;
@@ -21,6 +23,7 @@ mod startup;
 
 pub use memring_messages::ClientPorts;
 
+pub use self::buffers::BufferLimits;
 pub(super) use self::keeper_counts::KeeperCounts;
 pub use self::levels::{LevelsView, NamespaceView};
 pub use self::live_levels::{Levels, LiveLevels};

@@ -9,8 +9,10 @@ use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 use memring_store::{Eviction, StoreConfig};
 
+use super::buffers::BufferLimits;
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
+use crate::cluster::health::LagLimits;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;
 
 /// What to answer when too few replicas can answer a read.
@@ -143,6 +145,8 @@ pub struct Settings {
     pub remove_after: Option<Duration>,
     /// Whether an absent zone stays in the ring if the copies need it (`--wait-for-zone`).
     pub waits_for_zone: bool,
+    /// What the limit of the node's container leaves beside the items and the program, if there is one.
+    pub headroom_bytes: Option<usize>,
     /// The most memory for hints.
     pub hint_memory_bytes: usize,
     /// The most bytes on disk for hints that do not fit into memory; 0 without a disk.
@@ -213,6 +217,18 @@ impl Settings {
         (NODE_BYTES / usize::from(self.workers.max(1))).clamp(NODE_BYTES / 8, NODE_BYTES / 2)
     }
 
+    pub(crate) fn lag_limits(&self) -> LagLimits {
+        LagLimits {
+            in_flight_bytes: self.in_flight_bytes_max(),
+            link_queue_bytes: self.buffer_limits().link_queue_bytes,
+        }
+    }
+
+    /// Returns the limits of the memory outside the store.
+    pub fn buffer_limits(&self) -> BufferLimits {
+        BufferLimits::new(self.store.item_bytes_max, self.store.memory_limit_bytes, self.headroom_bytes)
+    }
+
     /// Returns the consistency options, which a running node can replace.
     pub fn levels(&self) -> Levels {
         let Self { read, write, unmet, sloppy, .. } = *self;
@@ -261,6 +277,7 @@ impl Default for Settings {
             prefix_retention: PREFIX_RETENTION,
             remove_after: Some(Duration::from_secs(15 * 60)),
             waits_for_zone: false,
+            headroom_bytes: None,
             hint_memory_bytes: 64 << 20,
             hint_disk_bytes: 1 << 30,
             hint_rate_bytes: 64 << 20,

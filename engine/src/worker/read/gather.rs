@@ -93,6 +93,7 @@ pub(super) struct KeyReader<'a> {
     pub(super) shared: &'a Shared,
     pub(super) topology: &'a Topology,
     pub(super) now: Now,
+    pub(super) worker: u16,
     pub(super) is_access: bool,
     pub(super) queries: &'a mut QueryBatches,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
@@ -117,7 +118,8 @@ impl<M> Gather<M> {
 impl<'a> KeyReader<'a> {
     #[inline(always)]
     pub(super) fn new(ctx: &Context<'a>, is_access: bool, queries: &'a mut QueryBatches) -> Self {
-        Self { shared: ctx.shared, topology: ctx.topology, now: ctx.now, is_access, queries, from_disk: None }
+        let Context { shared, topology, now, worker, .. } = *ctx;
+        Self { shared, topology, now, worker, is_access, queries, from_disk: None }
     }
 
     /// The first steps of a key's read, at the level of the request or of the key.
@@ -197,7 +199,7 @@ impl<'a> KeyReader<'a> {
             let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
             match op.next_step() {
                 None => {
-                    if op.has_missed() && !op.lacks_holder() {
+                    if op.is_miss_acceptable() {
                         // The item may not exist at all, so a client waits less for it than for a value.
                         read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
                     }
@@ -255,6 +257,8 @@ impl<'a> KeyReader<'a> {
                 op.prefer(leader);
             }
             op.on_result(slot, replica::or_from_disk(result, self.from_disk));
+        } else if op.is_miss_acceptable() && self.shared.peers.is_silent(self.topology, slot) {
+            op.on_lost(slot);
         } else {
             self.queries.push(slot, options, read_id, key);
         }
@@ -271,7 +275,7 @@ impl<'a> KeyReader<'a> {
         read.hedge_at = NEVER;
         let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
 
-        if op.has_missed() && !op.lacks_holder() {
+        if op.is_miss_acceptable() {
             op.stop_waiting();
         } else if op.hedge_target().is_some_and(|slot| self.shared.peers.is_usable(self.topology, slot)) {
             if !hedging.spend() {
@@ -346,7 +350,8 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Returns a key's replicas, best first: this node, then healthy ones with slow ones last, then those that may
-    /// still answer. Silent and failed replicas are left out, so that no read waits for them.
+    /// still answer. Silent and failed replicas are left out, so that no read waits for them, unless their links may
+    /// only be congested.
     fn candidates(&self, replicas: &[Slot]) -> Slots {
         let mut candidates = Slots::from_slice(replicas);
         if let Some(own_index) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
@@ -365,9 +370,20 @@ impl<'a> KeyReader<'a> {
         }
 
         if !all_usable {
-            candidates.retain(|slot| !self.shared.peers.is_silent(topology, *slot));
+            self.remove_silent(&mut candidates);
         }
         candidates
+    }
+
+    /// Removes the silent replicas, and moves those to the end whose links were congested a moment ago.
+    #[cold]
+    fn remove_silent(&self, candidates: &mut Slots) {
+        let Self { shared, topology, now, worker, .. } = *self;
+        let is_silent = |slot: Slot| shared.peers.is_silent(topology, slot);
+        let may_be_congested = |slot: Slot| shared.peers.was_congested(topology, slot, worker, now.mono);
+
+        candidates.retain(|slot| !is_silent(*slot) || may_be_congested(*slot));
+        candidates.sort_by_key(|slot| is_silent(*slot));
     }
 
     /// Ranks a replica by its drawbacks, of which the first counts most. The best replica has the lowest rank.

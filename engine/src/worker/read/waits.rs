@@ -1,8 +1,9 @@
-//! Resumes reads that wait: when their timer fires, a large reply makes progress, or a disk read finishes.
+//! Resumes reads that wait: when their timer fires, a large reply makes progress, a query stalls, or a disk read finishes.
 
 use std::time::Duration;
 
 use memring_protocol::entry::{AccessInfo, Entry};
+use memring_protocol::version::Slot;
 
 use super::gather::{KeyReadState, KeyReader, NEVER, NextStep};
 use super::hedging::HEDGE_AFTER_MAX;
@@ -62,6 +63,22 @@ impl<M> Reads<M> {
         {
             read.hedge_at = ctx.mono().after(hedge_after);
         }
+    }
+
+    /// Continues a read without a replica that has fallen silent on a congested link. Returns whether its reply may
+    /// still be of use.
+    pub(crate) fn on_stalled(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot) -> bool {
+        let Some(gather) = self.gathers.get_mut(read_id.gather) else { return false };
+        let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return false };
+        let KeyReadState::Querying(op) = &mut read.state else { return false };
+
+        op.on_stalled(from);
+        let next = KeyReader::new(ctx, gather.is_access, &mut self.queries).advance(read_id, read);
+        let is_waiting = matches!(&read.state, KeyReadState::Querying(op) if op.has_stalled());
+
+        let wake_at = read.hedge_at;
+        self.reschedule_and_act(ctx, read_id, next, wake_at);
+        is_waiting
     }
 
     /// Whether a read counts as a use of its item.

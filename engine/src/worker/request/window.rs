@@ -9,7 +9,8 @@
 
 use std::time::Duration;
 
-use memring_protocol::text::{Access, Command, CommandKeys, Response};
+use memring_protocol::message::StoreMode;
+use memring_protocol::text::{Access, Command, CommandKeys, Response, StoreVerb};
 
 use crate::now::Mono;
 use crate::state::Settings;
@@ -105,9 +106,10 @@ impl RequestWindow {
         self.requests == 0 || self.is_below(self.limit_bytes + OVERSHOOT_BYTES)
     }
 
-    /// Counts a request that has started and is not answered yet.
+    /// Counts a request that has started and is not answered yet. `kept_value_bytes` is
+    /// [`Worker::kept_value_bytes`](crate::worker::Worker::kept_value_bytes).
     #[inline]
-    pub fn start(&mut self, command: &Command<'_>) -> WindowShare {
+    pub fn start(&mut self, command: &Command<'_>, kept_value_bytes: impl FnOnce() -> usize) -> WindowShare {
         let keys = match command.keys() {
             CommandKeys::None => return WindowShare::default(),
             CommandKeys::One(_) | CommandKeys::Meta(_) => 1,
@@ -120,7 +122,8 @@ impl RequestWindow {
         }
         if command.access() != Access::Read {
             let value_bytes = command.value().map_or(0, <[u8]>::len).min(VALUE_BYTES_MAX);
-            share.write_bytes = (keys * WRITE_KEY_BYTES + value_bytes) as u32;
+            let key_bytes = WRITE_KEY_BYTES + if keeps_old_value(command) { kept_value_bytes() } else { 0 };
+            share.write_bytes = u32::try_from(keys * key_bytes + value_bytes).unwrap_or(u32::MAX);
         }
 
         self.requests += usize::from(!share.is_empty());
@@ -208,6 +211,16 @@ pub fn value_bytes(response: &Response) -> usize {
     }
 }
 
+/// Whether a write keeps the item's value. It is short, but a replica that lacks the value gets all of it.
+#[inline]
+fn keeps_old_value(command: &Command<'_>) -> bool {
+    match command {
+        Command::Store { verb, .. } => matches!(verb, StoreVerb::Append | StoreVerb::Prepend),
+        Command::MetaSet { mode, .. } => matches!(mode, StoreMode::Append | StoreMode::Prepend),
+        _ => matches!(command, Command::Touch { .. } | Command::GetAndTouch { .. } | Command::MetaGet(_)),
+    }
+}
+
 impl WindowShare {
     fn is_empty(self) -> bool {
         self.read_keys == 0 && self.write_bytes == 0
@@ -241,6 +254,8 @@ mod tests {
 
     const DELETE: &[u8] = b"delete k\r\n";
 
+    const KEPT_VALUE_BYTES: usize = 100_000;
+
     fn window() -> RequestWindow {
         RequestWindow::new(&Settings { workers: 2, ..Settings::single_node(NodeName::new("n1").unwrap()) })
     }
@@ -249,7 +264,7 @@ mod tests {
     fn fill(window: &mut RequestWindow, line: &[u8]) -> VecDeque<WindowShare> {
         let limits = TextLimits { item_bytes_max: 1 << 30, get_line_bytes_max: 1 << 20 };
         let ParseStep::Command { command, .. } = parse(line, &limits) else { panic!("not a command") };
-        std::iter::from_fn(|| window.is_open().then(|| window.start(&command))).collect()
+        std::iter::from_fn(|| window.is_open().then(|| window.start(&command, || KEPT_VALUE_BYTES))).collect()
     }
 
     #[test]
@@ -296,6 +311,13 @@ mod tests {
         }
 
         assert_eq!(shares.len(), 15);
+    }
+
+    #[test]
+    fn a_short_write_weighs_as_much_as_the_value_that_it_may_resend() {
+        let lines = ["touch k 0\r\n", "mg k T0\r\n", "append k 0 0 1\r\n1\r\n", "ms k 1 MP\r\n1\r\n"];
+        assert_eq!(lines.map(|line| fill(&mut window(), line.as_bytes()).len()), [11; 4]);
+        assert_eq!(fill(&mut window(), b"incr k 1\r\n").len(), 512);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Tracks this thread's *calls*: requests to peers that wait for a reply, each with the operation that sent it.
 //!
-//! When a peer becomes silent, its calls are abandoned at once and the operations retry elsewhere. A call without a
-//! reply within [`CALL_TIMEOUT`] counts as lost, unless its large request or reply is still making progress. A call is
-//! *prompt* if the peer needs no other node to answer it; only those calls measure the peer's latency.
+//! When a peer becomes silent, its calls are abandoned at once and the operations retry elsewhere. Only those of reads
+//! stay open, if the link was congested. A call without a reply within [`CALL_TIMEOUT`] counts as lost, unless its large
+//! request or reply is still making progress. A call is *prompt* if the peer needs no other node to answer it; only those
+//! calls measure the peer's latency.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,14 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_messages::{Message, Reply, Request};
-use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{RequestId, WriteReply};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::context::Context;
-use super::purpose::{Purpose, hops_of};
+use super::purpose::{KeyReadId, Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
+use crate::cluster::health::{LagLimits, WRITE_OVERHEAD_BYTES};
 use crate::effect::Effect;
 use crate::now::Mono;
 use crate::state::members::{CALL_TIMEOUT, Measurements};
@@ -42,9 +43,6 @@ const CALLS_MAX: usize = 1 << GENERATION_SHIFT;
 
 /// Deadlines of answered calls are removed when there are more than this.
 const DEADLINES_SWEPT_ABOVE: usize = 1024;
-
-/// The memory that a leader holds for a write, besides its value.
-const WRITE_OVERHEAD_BYTES: usize = 512;
 
 /// Whom a call went to, and which operation waits for the reply.
 #[derive(Clone, Debug)]
@@ -82,25 +80,28 @@ pub(crate) struct Calls {
     deadlines: VecDeque<CallDeadline>,
     /// When the waiting calls were last checked.
     checked_at: Mono,
+    /// Until when the reads count that the last check has found waiting for a congested link.
+    stalled_until: Mono,
     pub(crate) peers: Arc<Measurements>,
-    in_flight_bytes_max: usize,
+    lag_limits: LagLimits,
 }
 
 impl Calls {
-    pub(crate) fn new(thread: u16, peers: Arc<Measurements>, in_flight_bytes_max: usize) -> Self {
+    pub(crate) fn new(thread: u16, peers: Arc<Measurements>, lag_limits: LagLimits) -> Self {
         Self {
             thread: u64::from(thread) << THREAD_SHIFT,
             open: Slab::new(GENERATIONS),
             deadlines: VecDeque::new(),
             checked_at: Mono(0),
+            stalled_until: Mono(0),
             peers,
-            in_flight_bytes_max,
+            lag_limits,
         }
     }
 
     #[inline]
     pub(super) fn is_lagging(&self, slot: Slot) -> bool {
-        self.peers.is_lagging(slot, self.in_flight_bytes_max)
+        self.peers.is_lagging(slot, self.lag_limits)
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
@@ -216,12 +217,37 @@ impl Calls {
     }
 
     /// Removes the calls to a silent peer that another peer could answer. A large transfer that has made progress keeps
-    /// its own timeout.
-    pub(crate) fn take_reroutable(&mut self, peer: SocketAddr) -> Vec<PeerCall> {
+    /// its own timeout, and so do reads if `keeps_reads` is set.
+    pub(crate) fn take_reroutable(&mut self, peer: SocketAddr, keeps_reads: bool) -> Vec<PeerCall> {
+        let is_kept = |open: &OpenCall| open.is_large || (keeps_reads && matches!(open.call.purpose, Purpose::Read(_)));
         let is_reroutable =
-            |open: &OpenCall| open.call.peer == peer && !open.is_large && open.call.purpose.is_rerouted();
+            |open: &OpenCall| open.call.peer == peer && open.call.purpose.is_rerouted() && !is_kept(open);
+
         let calls = self.open.remove_where(is_reroutable);
         self.abandon(calls)
+    }
+
+    /// Returns the keys whose queries to a peer have had no reply and no progress.
+    pub(crate) fn unanswered_reads(&self, peer: SocketAddr) -> Vec<KeyReadId> {
+        let calls = self.deadlines.iter().filter_map(|deadline| self.open.get(slab_key(deadline.id)));
+
+        let mut reads = Vec::new();
+        for open in calls.filter(|open| open.call.peer == peer && !open.is_large) {
+            if let Purpose::Read(read_ids) = &open.call.purpose {
+                reads.extend_from_slice(read_ids);
+            }
+        }
+        reads
+    }
+
+    /// Records that a read waits for a silent peer whose link was congested.
+    pub(crate) fn on_stalled_read(&mut self, now: Mono) {
+        self.stalled_until = now.after(2 * CHECK_INTERVAL);
+    }
+
+    /// Whether requests to any peer wait in a queue.
+    pub(crate) fn is_any_congested(&self, now: Mono) -> bool {
+        self.peers.any_is_congested(now) || now < self.stalled_until
     }
 
     /// Accounts for calls that were removed without a reply.
@@ -313,9 +339,9 @@ impl Context<'_> {
     }
 }
 
-/// Returns what a replicated write adds to a replica's lag. Fragmented values have a limit of their own on each link.
+/// Returns what a replicated write adds to a replica's lag.
 pub(crate) fn write_bytes(value_len: usize) -> u32 {
-    (WRITE_OVERHEAD_BYTES + value_len.min(UNFRAGMENTED_BYTES_MAX)) as u32
+    (WRITE_OVERHEAD_BYTES + value_len) as u32
 }
 
 fn slab_key(id: RequestId) -> SlabKey {
@@ -326,10 +352,11 @@ fn slab_key(id: RequestId) -> SlabKey {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::Settings;
     use crate::state::members::PeerHealth;
 
     fn calls_of(thread: u16) -> Calls {
-        Calls::new(thread, PeerHealth::default().replies_of(thread), 0)
+        Calls::new(thread, PeerHealth::default().replies_of(thread), Settings::default().lag_limits())
     }
 
     #[test]
@@ -396,7 +423,7 @@ mod tests {
     #[test]
     fn calls_that_wait_are_looked_at_and_those_to_a_silent_peer_given_up_but_for_what_counts_answers() {
         let peers = PeerHealth::default();
-        let mut calls = Calls::new(0, peers.replies_of(0), 0);
+        let mut calls = Calls::new(0, peers.replies_of(0), Settings::default().lag_limits());
         let of = |number: u16| (Slot::new(number).unwrap(), SocketAddr::from(([127, 0, 0, 1], number)));
         let call = |number, purpose| PeerCall { slot: of(number).0, peer: of(number).1, purpose };
         for number in [1, 2] {
@@ -418,7 +445,8 @@ mod tests {
         assert_eq!(calls.overdue(wake_at)[..], [of(1)]);
         assert_eq!(calls.next_deadline(), Some(wake_at.after(CHECK_INTERVAL)));
         assert_eq!(calls.overdue(wake_at.after(CHECK_INTERVAL))[..], [of(1), of(2)], "each once");
-        let given_up: Vec<Purpose> = calls.take_reroutable(of(1).1).into_iter().map(|call| call.purpose).collect();
+        let given_up: Vec<Purpose> =
+            calls.take_reroutable(of(1).1, false).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
         assert_eq!(
             [1, 2].map(|number| peers.waiting_since(wake_at, of(number).0)),

@@ -125,6 +125,8 @@ pub(crate) struct Leader {
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
     pub(super) local_replies: VecDeque<(WriteAttempt, Reply)>,
+    /// See [`Worker::kept_value_bytes`](crate::worker::Worker::kept_value_bytes).
+    pub(crate) kept_value_bytes: usize,
 }
 
 impl Leader {
@@ -134,6 +136,7 @@ impl Leader {
             takeovers: BTreeMap::new(),
             flush_sync: FlushSyncQueue::default(),
             local_replies: VecDeque::new(),
+            kept_value_bytes: 0,
         }
     }
 

@@ -14,6 +14,7 @@ use memring_messages::{Lineage, Mutations, Replicate, Reply, Request, WriteReque
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, Mutation, MutationOutcome, Refusal, Resend, TouchRequest, WriteReply,
 };
@@ -44,6 +45,9 @@ const RESEND_AFTER: Duration = Duration::from_millis(15);
 /// How often an answered write is sent again before the remaining replicas get hints: for about [`HINT_AFTER`]. A hint
 /// alone is worth little if this node is about to drop its copy.
 const RESENDS_MAX: u8 = 60;
+
+/// The mean size of kept values follows about this many writes.
+const AVERAGED_WRITES: usize = 8;
 
 /// What the other replicas get.
 #[derive(Clone, Debug)]
@@ -428,6 +432,11 @@ impl Leader {
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let Some(entry) = &replicate.entry else { return };
 
+        if replication.base().is_some() {
+            self.kept_value_bytes =
+                (self.kept_value_bytes * (AVERAGED_WRITES - 1) + entry.value_len()) / AVERAGED_WRITES;
+        }
+
         // Replicas log only complete entries in their feeds.
         if replicate.logged_as.is_some() {
             return;
@@ -437,8 +446,9 @@ impl Leader {
         let plan = OmissionPlan::of(ctx, &write.request, &replication.outcome, entry, replication.base(), copies);
         let Some(plan) = plan else { return };
 
-        // The value stays in memory until the acknowledgement, so it counts towards the replica's lag.
-        let bytes = write_bytes(entry.value_len());
+        // The value stays in memory until the acknowledgement, so it counts towards the replica's lag. It takes no space
+        // among the link's long messages.
+        let bytes = write_bytes(entry.value_len().min(UNFRAGMENTED_BYTES_MAX));
 
         replicas.retain(|&mut slot| {
             let is_receiver = !replication.quorum.is_held_by(slot) && ctx.accepts_writes(slot);
