@@ -59,6 +59,8 @@ impl Features {
     pub const REFOUNDINGS: Self = Self(1 << 21);
     /// The coordinator's stamp in a set or delete at level one.
     pub const ATTEMPT_STAMPS: Self = Self(1 << 22);
+    /// Batches whose results omit the value.
+    pub const VALUELESS_BATCHES: Self = Self(1 << 23);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -94,7 +96,8 @@ impl Features {
     /// Release 0.5.0.
     pub const V0_5: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_5.with(Self::REFOUNDINGS).with(Self::ATTEMPT_STAMPS);
+    pub const CURRENT: Self =
+        Self::V0_5.with(Self::REFOUNDINGS).with(Self::ATTEMPT_STAMPS).with(Self::VALUELESS_BATCHES);
 
     /// Whether the set has all of `features`.
     #[inline]

@@ -259,6 +259,17 @@ fn nothing_is_batched_while_a_replica_is_an_older_release() {
 }
 
 #[test]
+fn a_long_pipeline_without_a_quorum_waits_for_two_deadlines_at_most() {
+    let Ring { mut cluster, coordinator, leader, followers } = Ring::new();
+    cluster.pause(leader);
+    cluster.pause(followers[0]);
+
+    let began_us = cluster.now_us();
+    let replies = pipeline(&mut cluster, coordinator, &[INCR, GET, TOUCH].repeat(40));
+    assert!(is_error(&replies[0]) && cluster.now_us() - began_us <= 8_000_000, "{} us", cluster.now_us() - began_us);
+}
+
+#[test]
 fn commands_whose_values_are_too_large_for_a_batch_run_in_turn() {
     let options =
         ClusterOptions { item_bytes_max: 1 << 20, memory_limit_bytes: 32 << 20, ..ClusterOptions::ring_of(4) };
@@ -268,6 +279,51 @@ fn commands_whose_values_are_too_large_for_a_batch_run_in_turn() {
     let replies = pipeline(&mut cluster, coordinator, &["append key 0 0 1\r\n1", "mg key s"].repeat(5));
     let expected = (300_001..=300_005).flat_map(|len| ["STORED".to_owned(), format!("HD s{len}")]);
     assert_eq!(Vec::from_iter(replies.iter().map(shown)), Vec::from_iter(expected));
+}
+
+/// Returns the commands that a client can pipeline for a key whose value has this length.
+fn commands_with(value_len: usize) -> Vec<String> {
+    let stores =
+        ["set", "add", "replace"].map(|verb| format!("{verb} key 0 0 {value_len}\r\n{}", "1".repeat(value_len)));
+    let others =
+        [GET, TOUCH, INCR, "gat 0 key", "mg key T0", "mg key T0 v", "mg key s", "append key 0 0 1\r\n1", "delete key"];
+    stores.into_iter().chain(others.map(str::to_owned)).collect()
+}
+
+#[test]
+fn a_pipeline_takes_at_most_a_tenth_more_bytes_than_its_commands_one_by_one() {
+    let options =
+        ClusterOptions { item_bytes_max: 1 << 20, memory_limit_bytes: 64 << 20, ..ClusterOptions::ring_of(4) };
+    let Ring { mut cluster, coordinator, leader, followers } = Ring::of(Cluster::started(options, 1));
+    let mut excesses = Vec::new();
+
+    for value_len in [10, 250, 2000, 9000, 60_000, 200_000] {
+        let commands = commands_with(value_len);
+        for (write, other) in commands.iter().flat_map(|write| commands.iter().map(move |other| (write, other))) {
+            let lines = [write, other, write, other, write].map(String::as_str);
+
+            for node in [coordinator, leader, followers[0]] {
+                let mut sent_bytes = |depth: usize| {
+                    pipeline(&mut cluster, leader, &[&commands[0]]);
+                    cluster.run_for(millis(3));
+
+                    let before = cluster.sent_bytes();
+                    lines.chunks(depth).for_each(|lines| drop(pipeline(&mut cluster, node, lines)));
+                    cluster.run_for(millis(3));
+                    cluster.sent_bytes() - before
+                };
+
+                // Pings and hedged reads only add to a count, so the least of several runs counts.
+                let one_by_one = (0..3).map(|_| sent_bytes(1)).min().expect("there are runs");
+                if (0..10).all(|_| sent_bytes(lines.len()) > one_by_one * 11 / 10) {
+                    let pipelined = sent_bytes(lines.len());
+                    let [write, other] = [write, other].map(|line| line.lines().next().unwrap_or_default());
+                    excesses.push(format!("{value_len} B, node {node}: {write}; {other}: {pipelined} > {one_by_one}"));
+                }
+            }
+        }
+    }
+    assert!(excesses.is_empty(), "leader {leader}, non-replica {coordinator}:\n{}", excesses.join("\n"));
 }
 
 #[test]

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use memring_protocol::key::Token;
 use memring_protocol::text::Response;
+use memring_tests::sim::connection::Protocol;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaReply;
+use memring_tests::sim::pipelined::PipelinedClient;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::value_disk::{DiskFault, SimValueFile};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -116,6 +118,26 @@ fn a_touch_reaches_all_copies_and_no_disk() {
     assert_eq!(get(&mut cluster, 0, "all:key").as_deref(), Some("value"));
     cluster.run_for(seconds(6));
     assert_eq!(ALL.map(|node| get(&mut cluster, node, "all:key")), [None, None, None]);
+}
+
+#[test]
+fn pipelined_commands_that_need_no_value_read_none_from_disk() {
+    let [touch, store, incr] = ["touch all:key 0", "set all:key 0 0 1\r\n1", "incr all:key 1"];
+
+    for lines in [[touch, touch, touch], [touch, store, incr], [touch, "delete all:key", incr]] {
+        let mut cluster = ring(3, 1);
+        set(&mut cluster, 0, "all:key", "value");
+        put_away(&mut cluster);
+
+        let mut client = PipelinedClient::send(&mut cluster, 1, Protocol::Text, &lines.map(str::to_owned));
+        while client.responses().is_none() {
+            cluster.run_for(millis(1));
+            client.advance(&mut cluster);
+        }
+
+        assert_eq!(client.responses().map(|responses| &responses[0]), Some(&Response::Touched));
+        assert_eq!(ALL.map(|node| cluster.count(node, "extstore_objects_read")), [0; 3], "{lines:?}");
+    }
 }
 
 #[test]

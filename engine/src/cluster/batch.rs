@@ -3,6 +3,7 @@
 //! Only the last state is stored. Each command still gets the outcome and the cas token that it would get alone.
 
 use memring_protocol::entry::{AccessInfo, Item, UnixMillis};
+use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 use memring_protocol::version::Stamp;
 
@@ -11,6 +12,9 @@ use crate::clock::stamp_before;
 
 /// The most bytes of distinct values that a batch returns, so that its reply fits one frame.
 const RETURNED_BYTES_MAX: usize = 512 * 1024;
+
+/// The largest value that a batch carries. A larger one travels by itself, without being copied.
+pub const BATCHED_VALUE_BYTES_MAX: usize = COPIED_VALUE_BYTES_MAX;
 
 /// The most bytes of old values that the commands of a batch copy, because the shard is locked meanwhile.
 const COPIED_BYTES_MAX: usize = 4 << 20;
@@ -26,6 +30,8 @@ pub struct Batch<'a> {
     pub now: UnixMillis,
     /// The item size limit minus the key's length.
     pub value_bytes_max: usize,
+    /// Whether the reply carries the values of the items that the commands find.
+    pub returns_values: bool,
 }
 
 /// The effect of a batch.
@@ -84,7 +90,8 @@ impl Batch<'_> {
         }
 
         let has_old_value = key.has_old_value;
-        let fits_reply = returned_bytes(steps.iter().map(|step| &step.outcome)) <= RETURNED_BYTES_MAX;
+        let values = self.returned_lengths(steps.iter().map(|step| &step.outcome));
+        let fits_reply = fits_frame(&values) && values.iter().all(|len| *len <= BATCHED_VALUE_BYTES_MAX);
         fits_reply.then(|| BatchEffect { steps, change: key.into_change(), has_old_value })
     }
 
@@ -121,7 +128,20 @@ impl Batch<'_> {
             known.take_if(|key| has_failed || (key.item.is_some() && key.live_item(self.now).is_none()));
         }
 
-        (returned_bytes(outcomes.iter().flatten()) <= RETURNED_BYTES_MAX).then_some(outcomes)
+        fits_frame(&self.returned_lengths(outcomes.iter().flatten())).then_some(outcomes)
+    }
+
+    /// Returns the lengths of the values in the reply. Consecutive outcomes that share a value count once, as they do in
+    /// a frame.
+    fn returned_lengths<'o>(&self, outcomes: impl Iterator<Item = &'o MutationOutcome>) -> Vec<usize> {
+        let value_of = |outcome: &MutationOutcome| match outcome {
+            MutationOutcome::Item(found) if self.returns_values => Some(found.item.value.as_ptr_range()),
+            _ => None,
+        };
+
+        let mut values: Vec<_> = outcomes.filter_map(value_of).collect();
+        values.dedup();
+        values.iter().map(|value| value.end.addr() - value.start.addr()).collect()
     }
 
     fn step(&self, key: &mut KeyState, index: usize) -> MutationOutcome {
@@ -196,16 +216,8 @@ fn copies_value(mutation: &Mutation) -> bool {
     )
 }
 
-/// Consecutive outcomes that share a value count once, as they do in a frame.
-fn returned_bytes<'a>(outcomes: impl Iterator<Item = &'a MutationOutcome>) -> usize {
-    let value_of = |outcome: &MutationOutcome| match outcome {
-        MutationOutcome::Item(found) => Some((found.item.value.as_ptr(), found.item.value.len())),
-        _ => None,
-    };
-
-    let mut values: Vec<_> = outcomes.filter_map(value_of).collect();
-    values.dedup();
-    values.iter().map(|(_, len)| len).sum()
+fn fits_frame(value_lengths: &[usize]) -> bool {
+    value_lengths.iter().sum::<usize>() <= RETURNED_BYTES_MAX
 }
 
 #[cfg(test)]
@@ -230,7 +242,7 @@ mod tests {
     }
 
     fn batch(mutations: &[Mutation]) -> Batch<'_> {
-        Batch { mutations, stamp: Stamp(1 << 40), now: NOW, value_bytes_max: 1 << 20 }
+        Batch { mutations, stamp: Stamp(1 << 40), now: NOW, value_bytes_max: 1 << 20, returns_values: true }
     }
 
     #[test]

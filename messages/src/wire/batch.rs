@@ -1,6 +1,6 @@
 //! The bodies of the custom frames of a batch and its reply.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use memring_protocol::codec::decode_all;
 use memring_protocol::frame::{
     FrameError, decode_mutations, decode_outcomes, encode_custom, encode_mutations, encode_outcomes,
@@ -15,6 +15,8 @@ use crate::lineage::{Retry, WriteId};
 use crate::write::{BATCH_MUTATIONS_MAX, Mutations, WriteRequest, WriteSource};
 
 /// The fields of a [`WriteRequest`] that a batch uses. It comes from a client, and is never a short write.
+///
+/// bincode gives `Bytes` the encoding of `Vec<u8>`, but copies them at once instead of one by one.
 #[derive(Serialize, Deserialize)]
 struct BatchRequest {
     id: WriteId,
@@ -26,7 +28,7 @@ struct BatchRequest {
     upto: Ballot,
     timeout_ms: u32,
     key: Vec<u8>,
-    mutations: Vec<u8>,
+    mutations: Bytes,
 }
 
 #[inline(never)]
@@ -50,7 +52,7 @@ pub(super) fn encode_request(
         upto,
         timeout_ms,
         key: key.as_bytes().to_vec(),
-        mutations: mutations.into(),
+        mutations: mutations.freeze(),
     };
     encode_custom(kind, request_id, &request, out)
 }
@@ -93,9 +95,9 @@ pub(super) fn encode_reply(
     let mut encoded = BytesMut::new();
     encode_outcomes(outcomes, &mut encoded)?;
 
-    encode_custom(kind, id, &&encoded[..], out)
+    encode_custom(kind, id, &encoded.freeze(), out)
 }
 
 pub(super) fn decode_reply(body: &[u8]) -> Result<Vec<Option<MutationOutcome>>, FrameError> {
-    decode_outcomes(&decode_all::<Vec<u8>>(body)?, BATCH_MUTATIONS_MAX)
+    decode_outcomes(&decode_all::<Bytes>(body)?, BATCH_MUTATIONS_MAX)
 }

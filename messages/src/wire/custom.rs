@@ -30,6 +30,8 @@ const REFOUND_REQUEST: u8 = 0x36;
 const OUTDATED_REPLY: u8 = 0xb7;
 const TIMEOUTS_REQUEST: u8 = 0x38;
 const TIMEOUTS_REPLY: u8 = 0xb8;
+/// It has the body and the reply of a batch.
+const VALUELESS_BATCH_REQUEST: u8 = 0x39;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -53,7 +55,9 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
             Some(encode_last_resort(*id, read, out))
         }
         Message::Request(id, Request::Write(write @ WriteRequest { mutations: Mutations::Batch(_), .. })) => {
-            Some(batch::encode_request(BATCH_REQUEST, *id, write, out))
+            let omits_value = !write.wants_value && peer.supports(Features::VALUELESS_BATCHES);
+            let kind = if omits_value { VALUELESS_BATCH_REQUEST } else { BATCH_REQUEST };
+            Some(batch::encode_request(kind, *id, write, out))
         }
         Message::Reply(id, Reply::Batch(outcomes)) => Some(batch::encode_reply(BATCH_REPLY, *id, outcomes, out)),
         Message::Request(id, Request::Refound(refounding)) => {
@@ -85,6 +89,10 @@ pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> 
         PRE_VOTE_REPLY => Ok(Message::Reply(id, Reply::PreVote(decode_all(body)?))),
         LAST_RESORT_READ => Ok(Message::Request(id, Request::Read(decode_last_resort(body)?))),
         BATCH_REQUEST => Ok(Message::Request(id, Request::Write(batch::decode_request(body)?))),
+        VALUELESS_BATCH_REQUEST => {
+            let write = WriteRequest { wants_value: false, ..batch::decode_request(body)? };
+            Ok(Message::Request(id, Request::Write(write)))
+        }
         BATCH_REPLY => Ok(Message::Reply(id, Reply::Batch(batch::decode_reply(body)?))),
         REFOUND_REQUEST => Ok(Message::Request(id, Request::Refound(decode_all(body)?))),
         OUTDATED_REPLY => Ok(Message::Reply(id, Reply::Outdated(decode_all(body)?))),

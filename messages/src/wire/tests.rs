@@ -325,6 +325,19 @@ fn a_batch_keeps_its_bytes_and_its_limits() {
 }
 
 #[test]
+fn a_batch_without_values_has_a_kind_of_its_own_and_the_last_release_gets_a_plain_one() {
+    let plain = batch(vec![Mutation::Confirm, Mutation::Touch(Expiry::NEVER)]);
+    let Message::Request(id, Request::Write(write)) = plain.clone() else { unreachable!() };
+    let valueless = Message::Request(id, Request::Write(WriteRequest { wants_value: false, ..write }));
+
+    let mut frame = frame_for(Features::CURRENT, &valueless);
+    assert_eq!(frame[KIND_OFFSET], 0x39);
+    assert_eq!(frame[HEADER_BYTES..], frame_for(Features::CURRENT, &plain)[HEADER_BYTES..]);
+    assert_eq!(frame_for(Features::V0_5, &valueless), frame_for(Features::V0_5, &plain));
+    assert_eq!(decode(&mut frame), Ok(Some(valueless)));
+}
+
+#[test]
 fn the_reply_to_a_batch_carries_a_shared_value_once() {
     let found = |value_len| {
         let item = replicate(value_len).entry.unwrap().into_live_item(UnixMillis(0)).unwrap();

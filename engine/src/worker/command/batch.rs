@@ -12,7 +12,8 @@ use memring_protocol::message::{GetMutation, Mutation};
 use super::Commands;
 use super::deferred::{KeyOperation, Plan, Waiting};
 use super::parent::{Requester, WriteParent};
-use crate::cluster::mutation::{is_removal, is_unordered_at_one};
+use crate::cluster::batch::BATCHED_VALUE_BYTES_MAX;
+use crate::cluster::mutation::{is_removal, is_unordered_at_one, keeps_value};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;
@@ -24,6 +25,10 @@ use crate::worker::write::{BatchResult, EndedWrite, WriteResult, WriteTarget, re
 /// The most bytes of values in a batch, so that it fits one frame and holds up no other message for long.
 const VALUE_BYTES_MAX: usize = 256 * 1024;
 
+/// The largest value that a replica's read gets through a batch. A larger one costs more bytes than the batch saves,
+/// because a read by itself takes it from this node's copy.
+const LOCAL_VALUE_BYTES_MAX: usize = 256;
+
 /// The commands that a batch has accepted so far.
 struct BatchBuilder<'a, 'ctx> {
     ctx: &'a Context<'ctx>,
@@ -33,6 +38,8 @@ struct BatchBuilder<'a, 'ctx> {
     has_others_ready: bool,
     mutations: Vec<Mutation>,
     value_bytes: usize,
+    /// Whether the commands that find an item need its value. All must agree, and the first of them decides.
+    wants_value: Option<bool>,
 }
 
 impl Commands {
@@ -72,7 +79,15 @@ impl Commands {
         let key = operation.key();
         let level = write_level(ctx, operation);
         let has_others_ready = self.deferred.has_ready();
-        let mut builder = BatchBuilder { ctx, key, level, has_others_ready, mutations: Vec::new(), value_bytes: 0 };
+        let mut builder = BatchBuilder {
+            ctx,
+            key,
+            level,
+            has_others_ready,
+            mutations: Vec::new(),
+            value_bytes: 0,
+            wants_value: None,
+        };
         let mut tickets = self.deferred.chain_from(first, |operation| builder.push(operation));
 
         let last_write = tickets.iter().rposition(|ticket| !self.deferred.operation(*ticket).is_read());
@@ -85,7 +100,8 @@ impl Commands {
         mutations.truncate(tickets.len());
         ctx.counters.batched_commands.add(tickets.len() as u64);
 
-        let target = WriteTarget::at(key.clone(), Some(level));
+        let wants_value = builder.wants_value.unwrap_or(true);
+        let target = WriteTarget { wants_value, ..WriteTarget::at(key.clone(), Some(level)) };
         let parent = WriteParent { requester: Requester::Batch(tickets.into()), before: PriorState::Unknown };
         self.writes.start(ctx, target, Mutations::Batch(mutations.into()), parent, None);
         true
@@ -130,20 +146,48 @@ impl BatchBuilder<'_, '_> {
     /// Adds the next command, and returns whether it may be in this batch.
     fn push(&mut self, operation: &KeyOperation) -> bool {
         let Some(mutation) = mutation_of(operation) else { return false };
-        if let Mutation::Store(store) = &mutation {
-            self.value_bytes += store.new.value.len();
-        }
+        let value_len = if let Mutation::Store(store) = &mutation { store.new.value.len() } else { 0 };
+        let has_space = self.mutations.len() < BATCH_MUTATIONS_MAX
+            && value_len <= BATCHED_VALUE_BYTES_MAX
+            && self.value_bytes + value_len <= VALUE_BYTES_MAX;
 
-        let has_space = self.mutations.len() < BATCH_MUTATIONS_MAX && self.value_bytes <= VALUE_BYTES_MAX;
+        let wants_value = wants_value(operation, &mutation);
+        let transfers_needlessly = self.wants_value.zip(wants_value).is_some_and(|(earlier, own)| earlier != own)
+            || (wants_value == Some(true) && self.local_value_len() > self.returned_bytes_max(operation));
+
         // The feed logs a batch as one change, which cannot be both a write and a delete.
         let is_held_back =
             is_removal(&mutation, self.ctx.cluster_time()) && (self.has_others_ready || self.ctx.shared.feed.is_on());
 
-        let is_accepted = has_space && !is_held_back && self.meets_level(operation, &mutation);
+        let is_accepted = has_space && !transfers_needlessly && !is_held_back && self.meets_level(operation, &mutation);
         if is_accepted {
             self.mutations.push(mutation);
+            self.value_bytes += value_len;
+            self.wants_value = self.wants_value.or(wants_value);
         }
         is_accepted
+    }
+
+    /// Returns the largest value that a command should get through a batch.
+    fn returned_bytes_max(&self, operation: &KeyOperation) -> usize {
+        let Context { shared, topology, .. } = *self.ctx;
+        let partition = self.key.partition();
+        let is_replica = topology.me().is_some_and(|me| self.ctx.current_replicas(partition).contains(&me));
+        let is_follower = is_replica && shared.store.replication().promised(partition).holder() != topology.me();
+
+        if operation.is_read() && is_follower { LOCAL_VALUE_BYTES_MAX } else { BATCHED_VALUE_BYTES_MAX }
+    }
+
+    /// Returns how long the value will be after the accepted commands, as far as this node's copy shows that.
+    fn local_value_len(&self) -> usize {
+        let held_len =
+            self.ctx.shared.store.with_item(self.ctx.cluster_time(), self.key, false, |item| item.value_len());
+        let len_after = |len: usize, mutation: &Mutation| match mutation {
+            Mutation::Store(store) if keeps_value(mutation) => len + store.new.value.len(),
+            Mutation::Store(store) => store.new.value.len(),
+            _ => len,
+        };
+        self.mutations.iter().fold(held_len.unwrap_or(0), len_after)
     }
 
     /// Whether the batch gives a command its own consistency level.
@@ -178,6 +222,15 @@ fn mutation_of(operation: &KeyOperation) -> Option<Mutation> {
         KeyOperation::Write { target, mutation, .. } => {
             (target.source == WriteSource::Client).then(|| mutation.clone())
         }
+    }
+}
+
+/// Returns whether a command needs the value of the item that it finds, or `None` if its outcome has no item.
+fn wants_value(operation: &KeyOperation, mutation: &Mutation) -> Option<bool> {
+    match operation {
+        KeyOperation::Get { .. } | KeyOperation::MetaRead { .. } => Some(true),
+        KeyOperation::GetAndTouch { wants_value, .. } => Some(*wants_value),
+        KeyOperation::Write { target, .. } => matches!(mutation, Mutation::MetaGet(_)).then_some(target.wants_value),
     }
 }
 

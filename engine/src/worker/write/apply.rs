@@ -142,9 +142,16 @@ impl<'a> OrderedWrite<'a, '_> {
         };
 
         let uses_old = findings.certainty == Certainty::Newest && !ignores_old;
-        // A plain set or delete does not need the old value.
-        if uses_old && held.is_on_disk_only() && !request.mutations.one().is_some_and(is_unordered_at_one) {
-            return (Keep, ApplyResult::OnDisk);
+        if uses_old && held.is_on_disk_only() {
+            match &request.mutations {
+                // By itself, a touch leaves the value on disk.
+                Mutations::Batch(mutations) if matches!(mutations[0], Mutation::Touch(_)) && !is_retry => {
+                    return (Keep, declined_batch());
+                }
+                // A plain set or delete does not need the old value, and neither do the commands after it.
+                mutations if is_unordered_at_one(&mutations.all()[0]) => {}
+                _ => return (Keep, ApplyResult::OnDisk),
+            }
         }
 
         let base = if uses_old { newer_of(held.entry(), findings.better_entry.cloned()) } else { None };
@@ -214,7 +221,7 @@ impl<'a> OrderedWrite<'a, '_> {
             Mutations::Batch(mutations) => self.run_batch(held, mutations, item, findings),
         };
         let Some(WriteEffect { outcome, change, has_old_value, reserved_stamp }) = effect else {
-            return (Keep, ApplyResult::Unchanged(Outcome::One(MutationOutcome::TooLarge), None));
+            return (Keep, declined_batch());
         };
 
         let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutations);
@@ -294,7 +301,13 @@ impl<'a> OrderedWrite<'a, '_> {
 
         let floor = newest_stamp(held, findings).max(request.id.0);
         let stamp = ctx.shared.clock.reserve(now, me, floor, mutations.len());
-        let batch = Batch { mutations, stamp, now, value_bytes_max: value_bytes_max(ctx, request) };
+        let batch = Batch {
+            mutations,
+            stamp,
+            now,
+            value_bytes_max: value_bytes_max(ctx, request),
+            returns_values: request.wants_value,
+        };
         let BatchEffect { steps, change, has_old_value } = batch.apply(item, held.seen())?;
 
         // Eviction must know what was there before the batch, which only its first command has seen.
@@ -341,6 +354,11 @@ impl<'a> OrderedWrite<'a, '_> {
         let newest_at = self.ctx.shared.clock.latest();
         (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, base, newest_at })))
     }
+}
+
+/// The result that makes the coordinator run the commands of a batch one by one.
+fn declined_batch() -> ApplyResult {
+    ApplyResult::Unchanged(Outcome::One(MutationOutcome::TooLarge), None)
 }
 
 /// Returns the outcome and the entry that the leader has made of a plain set with this version.

@@ -116,7 +116,8 @@ impl RetriedWrite<'_> {
             Mutations::One(mutation) => mutation,
             Mutations::Batch(mutations) => {
                 let value_bytes_max = ctx.shared.settings().store.item_bytes_max.saturating_sub(self.request.key.len());
-                let batch = Batch { mutations, stamp, now: ctx.cluster_time(), value_bytes_max };
+                let returns_values = self.request.wants_value;
+                let batch = Batch { mutations, stamp, now: ctx.cluster_time(), value_bytes_max, returns_values };
                 return batch
                     .replay()
                     .map_or(Resolution::InDoubt, |outcomes| Resolution::Answer(Outcome::Batch(outcomes)));
