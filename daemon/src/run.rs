@@ -333,20 +333,17 @@ impl Process {
         let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
         let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
         let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
-        let link_budget =
-            Arc::new(LinkBudget::new(config.engine.store.item_bytes_max, config.engine.store.memory_limit_bytes));
+        let buffer_limits = shared.settings().buffer_limits();
+        let link_budget = Arc::new(LinkBudget::new(buffer_limits));
         let resources = Resources {
             clock,
             link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
             traffic: traffic.clone(),
             active_workers: ActiveWorkers::new(workers),
-            large: LargeValueBudget::new(
-                shared.settings().store.item_bytes_max,
-                shared.settings().store.memory_limit_bytes,
-            ),
-            backlog: Backlog::new(shared.settings().store.memory_limit_bytes),
-            partial_requests: Backlog::new(shared.settings().store.memory_limit_bytes),
+            large: LargeValueBudget::new(buffer_limits),
+            backlog: Backlog::new(buffer_limits),
+            partial_requests: Backlog::new(buffer_limits),
             overload: OverloadSeconds::default(),
             snapshot_missing_bytes: AtomicU64::new(0),
             rates: RateLimits::new(&config.limits),

@@ -4,8 +4,9 @@
 //! much as copying its bytes. Normally each thread has its own pool. In a node with disks all values pass through, and
 //! are freed on other threads than those that allocated them, so all threads share one pool.
 //!
-//! The values of a peer's read reply are slices of one *reply buffer*. The last slice keeps all of it allocated, so
-//! reply buffers have a limit of their own. Beyond it, values are copied out of their replies.
+//! The values of a peer's read reply are slices of one *reply buffer*, and so are those of gets that a worker answers
+//! together. The last slice keeps all of it allocated, while a connection counts only the slice. So reply buffers have a
+//! limit of their own. Beyond it, values are copied out of their replies.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -17,7 +18,7 @@ use memring_protocol::entry::{Body, Entry};
 use parking_lot::Mutex;
 
 use crate::shared_buffers;
-use crate::spare_memory::{self, SpareQuota};
+use crate::spare_memory::SpareQuota;
 
 /// The sizes of buffers that may have spare capacity. The allocator keeps smaller ones in slabs. The store adopts larger
 /// ones as they are and accounts only for their length, so those are shrunk to it.
@@ -44,13 +45,13 @@ const SHARED_POOLED_BYTES: Range<usize> = 32 << 10..SHARED_BYTES_MAX / 4;
 /// The most bytes in the shared pool: enough buffers that one is close to any requested size.
 const SHARED_BYTES_MAX: usize = 24 << 20;
 
-/// The capacity of filled reply buffers at which no more are given out. Only slow clients hold that much.
+/// The counted bytes of filled reply buffers at which no more are given out. Only slow clients hold that much.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
 /// The pool of all threads, if the node has disks.
 static SHARED: OnceLock<Mutex<Pool>> = OnceLock::new();
 
-/// The capacity of the process's filled reply buffers.
+/// The bytes of the process's filled reply buffers that no connection is sure to count.
 static REPLY_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
@@ -65,8 +66,8 @@ pub fn share_among_threads() {
 
 /// Sizes this thread's pool as that of one of a node's workers. With mixed sizes, a larger pool more often has a buffer
 /// that fits.
-pub fn size_for_worker(memory_limit_bytes: usize, workers: u16) {
-    let of_all = (spare_memory::budget_bytes(memory_limit_bytes) / 4 * 3).min(WORKERS_BYTES_MAX);
+pub fn size_for_worker(budget_bytes: usize, workers: u16) {
+    let of_all = (budget_bytes / 4 * 3).min(WORKERS_BYTES_MAX);
     let of_one = of_all / usize::from(workers.max(1));
     THREAD_POOL.set(Pool::new(SpareQuota::new(of_one.max(THREAD_BYTES_MAX))));
 }
@@ -84,14 +85,26 @@ pub fn share(buffer: Vec<u8>) -> Bytes {
 
 /// An empty reply buffer; `None` if the reply is too long for one, or too many are in use.
 pub fn reply_buffer(bytes: usize) -> Option<Vec<u8>> {
-    let is_allowed = THREAD_POOLED_BYTES.contains(&bytes) && REPLY_BYTES.load(Ordering::Relaxed) < REPLY_BYTES_MAX;
+    let is_allowed = THREAD_POOLED_BYTES.contains(&bytes) && !are_reply_buffers_exhausted();
     if is_allowed { reuse_or_allocate(bytes) } else { None }
 }
 
 /// Like [`share`], for a reply buffer. It counts against their limit until its last slice is dropped.
 pub fn share_reply(buffer: Vec<u8>) -> Bytes {
-    REPLY_BYTES.fetch_add(buffer.capacity(), Ordering::Relaxed);
-    Bytes::from_owner(ReplyBuffer(PooledBuffer(buffer)))
+    let counted_bytes = buffer.capacity();
+    ReplyBuffer::share(buffer, counted_bytes)
+}
+
+/// Like [`share_reply`], for the reply to one client. Its connection counts the length, so only the rest counts here.
+pub fn share_whole_reply(buffer: Vec<u8>) -> Bytes {
+    let counted_bytes = buffer.capacity() - buffer.len();
+    ReplyBuffer::share(buffer, counted_bytes)
+}
+
+/// Whether a value must be copied out of its reply buffer before it waits for a client.
+#[inline]
+pub fn are_reply_buffers_exhausted() -> bool {
+    REPLY_BYTES.load(Ordering::Relaxed) >= REPLY_BYTES_MAX
 }
 
 /// Frees the buffers that this thread has not used since the last call. The shared pool keeps its own.
@@ -110,7 +123,7 @@ pub fn detach_from_reply(mut entry: Entry) -> Entry {
 }
 
 /// A copy that takes no more pages than its length needs.
-pub(crate) fn exact_copy(value: &[u8]) -> Bytes {
+pub fn exact_copy(value: &[u8]) -> Bytes {
     let mut copy = exact_buffer(value.len()).unwrap_or_default();
     copy.extend_from_slice(value);
     share(copy)
@@ -207,18 +220,28 @@ impl Drop for PooledBuffer {
     }
 }
 
-struct ReplyBuffer(PooledBuffer);
+struct ReplyBuffer {
+    buffer: PooledBuffer,
+    /// Its part of [`REPLY_BYTES`].
+    counted_bytes: usize,
+}
+
+impl ReplyBuffer {
+    fn share(buffer: Vec<u8>, counted_bytes: usize) -> Bytes {
+        REPLY_BYTES.fetch_add(counted_bytes, Ordering::Relaxed);
+        Bytes::from_owner(Self { buffer: PooledBuffer(buffer), counted_bytes })
+    }
+}
 
 impl AsRef<[u8]> for ReplyBuffer {
     fn as_ref(&self) -> &[u8] {
-        self.0.as_ref()
+        self.buffer.as_ref()
     }
 }
 
 impl Drop for ReplyBuffer {
     fn drop(&mut self) {
-        let PooledBuffer(buffer) = &self.0;
-        REPLY_BYTES.fetch_sub(buffer.capacity(), Ordering::Relaxed);
+        REPLY_BYTES.fetch_sub(self.counted_bytes, Ordering::Relaxed);
     }
 }
 
@@ -345,8 +368,8 @@ mod tests {
 
     #[test]
     fn a_worker_keeps_its_part_of_the_node() {
-        for (memory_mib, workers, kept_mib) in [(64, 1, 24), (1024, 2, 12), (65_536, 2, 16), (65_536, 32, 4)] {
-            size_for_worker(memory_mib << 20, workers);
+        for (budget_mib, workers, kept_mib) in [(32, 1, 24), (32, 2, 12), (2048, 2, 16), (2048, 32, 4)] {
+            size_for_worker(budget_mib << 20, workers);
             (0..40).for_each(|_| drop(share(Vec::with_capacity(1 << 20))));
             assert_eq!(pooled_bytes(), kept_mib << 20);
         }

@@ -14,21 +14,12 @@ const UNCLAIMED_BYTES: usize = 32 << 10;
 /// A quota grows by multiples of this.
 const STEP_BYTES: usize = 64 << 10;
 
-/// The budget is the node's memory limit divided by this, but at least [`BUDGET_BYTES_MIN`].
-const MEMORY_DIVISOR: usize = 32;
-const BUDGET_BYTES_MIN: usize = 32 << 20;
-
 /// It has no limit in a process that runs no node.
 static BUDGET: Budget = Budget::new(usize::MAX);
 
-/// Sizes the budget of this process for a node with this memory limit.
-pub fn size_for_node(memory_limit_bytes: usize) {
-    BUDGET.limit_bytes.store(budget_bytes(memory_limit_bytes), Ordering::Relaxed);
-}
-
-/// Returns the most bytes that the pools of a node with this memory limit claim together.
-pub(crate) fn budget_bytes(memory_limit_bytes: usize) -> usize {
-    (memory_limit_bytes / MEMORY_DIVISOR).max(BUDGET_BYTES_MIN)
+/// Sets the most bytes that the pools of this process claim together.
+pub fn size_for_node(budget_bytes: usize) {
+    BUDGET.limit_bytes.store(budget_bytes, Ordering::Relaxed);
 }
 
 #[derive(Debug)]

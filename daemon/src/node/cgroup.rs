@@ -2,13 +2,14 @@
 //!
 //! The kernel kills a process that exceeds its group's limit, and all its data is lost. Above `memory.high` it
 //! throttles the process, which then hardly answers. So a memory limit that is too high for either is lowered, with a
-//! warning. Version 2 of control groups is described in the kernel's `admin-guide/cgroup-v2.rst`,
+//! warning. The buffers are sized by what is left. Version 2 of control groups is described in the kernel's `admin-guide/cgroup-v2.rst`,
 //! version 1 in `admin-guide/cgroup-v1/memory.rst`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use memring_config::Config;
+use memring_engine::state::Settings;
 
 const MIB: u64 = 1 << 20;
 
@@ -21,6 +22,9 @@ const DISK_BYTES: u64 = 64 * MIB;
 /// Items take an additional twentieth of their size in resident memory.
 const RESIDENT_PART: u64 = 20;
 
+/// One value of `-I` must fit on its way in, and one on its way out.
+const VALUES_IN_TRANSIT: u64 = 2;
+
 /// If the limit is too small for everything, hints get at most an eighth of it.
 const HINTS_PART: u64 = 8;
 
@@ -30,39 +34,46 @@ const LIMIT_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_by
 /// Version 1 reports "no limit" as a number near the maximum.
 const UNLIMITED_ABOVE: u64 = 1 << 60;
 
-/// Returns the configuration with its limits lowered to fit the control group, or `None` if it fits already.
+/// Returns the configuration with its limits fitted to the control group, or `None` if that has no limit.
 pub(crate) fn fit(config: &Config) -> Option<Config> {
     let limit = limit_bytes()?;
     let available = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
-    let (memory, hints) =
-        fitting(config.engine.store.memory_limit_bytes as u64, config.engine.hint_memory_bytes as u64, available)?;
+
+    let mut fitted = config.clone();
+    let settings = &mut fitted.engine;
+    if let Some(lowered) = Sizes::of(settings).lowered_to(available) {
+        lower(settings, lowered, limit);
+    }
+
+    let taken = resident_bytes(settings.store.memory_limit_bytes as u64).saturating_add(BASE_BYTES);
+    settings.headroom_bytes = usize::try_from(available.saturating_sub(taken)).ok();
+    Some(fitted)
+}
+
+fn lower(settings: &mut Settings, lowered: Sizes, limit: u64) {
+    let asked = Sizes::of(settings);
     tracing::warn!(
         "--memory-limit {} MB and --hint-memory {} MB do not fit into the control group's {} MB; using {} MB and {} MB",
-        config.engine.store.memory_limit_bytes as u64 / MIB,
-        config.engine.hint_memory_bytes as u64 / MIB,
+        asked.memory / MIB,
+        asked.hints / MIB,
         limit / MIB,
-        memory / MIB,
-        hints / MIB,
+        lowered.memory / MIB,
+        lowered.hints / MIB,
     );
-    let (memory, hints) = (memory as usize, hints as usize);
-    let item_bytes_max = config.engine.store.item_bytes_max.min(memory / 2);
-    if item_bytes_max < config.engine.store.item_bytes_max {
-        tracing::warn!(
-            "--max-item-size {} is more than half of the memory limit; using {item_bytes_max}",
-            config.engine.store.item_bytes_max
-        );
+    if lowered.item < asked.item {
+        tracing::warn!("--max-item-size {} is more than half of the memory limit; using {}", asked.item, lowered.item);
     }
-    let mut fitted = config.clone();
-    fitted.engine.hint_memory_bytes = hints;
-    (fitted.engine.store.memory_limit_bytes, fitted.engine.store.item_bytes_max) = (memory, item_bytes_max);
-    Some(fitted)
+
+    settings.store.memory_limit_bytes = lowered.memory as usize;
+    settings.hint_memory_bytes = lowered.hints as usize;
+    settings.store.item_bytes_max = lowered.item as usize;
 }
 
 /// The highest memory limit that fits into the control group's now, beside the hints and disks of a running node.
 pub(crate) fn memory_limit_max(config: &Config) -> Option<usize> {
     let others = (config.engine.hint_memory_bytes as u64).saturating_add(config.disks.len() as u64 * DISK_BYTES);
-    let (memory, _) = fitting(u64::MAX, 0, limit_bytes()?.saturating_sub(others))?;
-    usize::try_from(memory).ok()
+    let unlimited = Sizes { memory: u64::MAX, hints: 0, item: 0 };
+    usize::try_from(unlimited.lowered_to(limit_bytes()?.saturating_sub(others))?.memory).ok()
 }
 
 /// Reads the control group's memory limit, if it has one. It can change while the process runs.
@@ -77,16 +88,48 @@ pub(crate) fn throttled_periods() -> u64 {
     sum_throttled(Path::new("/sys/fs/cgroup"), &own)
 }
 
-/// Returns the memory for items and for hints that fits under `limit`, or `None` if the given sizes fit.
-fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
-    if memory.saturating_add(memory / RESIDENT_PART).saturating_add(hints).saturating_add(BASE_BYTES) <= limit {
-        return None;
+/// The options that must fit, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Sizes {
+    memory: u64,
+    hints: u64,
+    item: u64,
+}
+
+impl Sizes {
+    fn of(settings: &Settings) -> Self {
+        Self {
+            memory: settings.store.memory_limit_bytes as u64,
+            hints: settings.hint_memory_bytes as u64,
+            item: settings.store.item_bytes_max as u64,
+        }
     }
-    let hints = hints.min(limit / HINTS_PART);
-    let available = limit.saturating_sub(hints).saturating_sub(BASE_BYTES);
-    // Solve `memory + memory / RESIDENT_PART = available`, and round down to whole MiB.
-    let fits = available / (RESIDENT_PART + 1) * RESIDENT_PART / MIB * MIB;
-    Some((memory.min(fits.max(MIB)), hints))
+
+    /// Returns the sizes that fit under `limit`, or `None` if these do.
+    ///
+    /// Buffers use the memory of the hints, of which a node with large values has few. A lower memory limit would drop
+    /// saved items, so it gives way to the buffers only as far as one value in each direction needs.
+    fn lowered_to(self, limit: u64) -> Option<Self> {
+        let reserved = self.hints.max(VALUES_IN_TRANSIT * self.item);
+        if resident_bytes(self.memory).saturating_add(reserved).saturating_add(BASE_BYTES) <= limit {
+            return None;
+        }
+
+        let hints = self.hints.min(limit / HINTS_PART);
+        let available = limit.saturating_sub(BASE_BYTES);
+        let beside = |bytes: u64| available.saturating_sub(bytes) / (RESIDENT_PART + 1) * RESIDENT_PART;
+
+        // An item has at most half of the memory, so the values in transit take no more than that memory again.
+        let with_largest_items = available / (2 * RESIDENT_PART + 1) * RESIDENT_PART;
+        let fits = beside(hints).min(beside(VALUES_IN_TRANSIT * self.item).max(with_largest_items));
+
+        let memory = self.memory.min((fits / MIB * MIB).max(MIB));
+        Some(Self { memory, hints, item: self.item.min(memory / 2) })
+    }
+}
+
+fn resident_bytes(memory: u64) -> u64 {
+    memory.saturating_add(memory / RESIDENT_PART)
 }
 
 /// Returns the lowest limit of the process's group and its ancestors. `own` is the content of /proc/self/cgroup.
@@ -192,7 +235,20 @@ mod tests {
     }
 
     #[test]
+    fn the_memory_limit_leaves_space_for_one_value_in_each_direction() {
+        let lowered = |item_mib: u64| {
+            let sizes = Sizes { memory: 8192 * MIB, hints: 64 * MIB, item: item_mib * MIB }.lowered_to(512 * MIB);
+            sizes.map(|sizes| (sizes.memory / MIB, sizes.item / MIB))
+        };
+        assert_eq!([5, 32, 64, 1024].map(lowered), [(396, 5), (396, 32), (335, 64), (234, 117)].map(Some));
+    }
+
+    #[test]
     fn what_does_not_fit_is_made_smaller() {
+        let fitting = |memory, hints, limit| {
+            Sizes { memory, hints, item: 10 << 10 }.lowered_to(limit).map(|sizes| (sizes.memory, sizes.hints))
+        };
+
         assert_eq!(fitting(64 * MIB, 64 * MIB, 200 * MIB), None);
         assert_eq!(fitting(1024 * MIB, 64 * MIB, 1024 * MIB), Some((883 * MIB, 64 * MIB)));
         assert_eq!(fitting(64 * MIB, 64 * MIB, 128 * MIB), Some((64 * MIB, 16 * MIB)), "hints make way first");

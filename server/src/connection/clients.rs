@@ -114,8 +114,9 @@ impl Clients {
         workers: Arc<[WorkerHandle]>,
     ) -> Self {
         let settings = context.shared.settings();
-        size_for_node(settings.store.memory_limit_bytes);
-        size_for_worker(settings.store.memory_limit_bytes, settings.workers);
+        let idle_bytes = settings.buffer_limits().idle_bytes;
+        size_for_node(idle_bytes);
+        size_for_worker(idle_bytes, settings.workers);
 
         Self {
             mailboxes: RefCell::default(),

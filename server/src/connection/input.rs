@@ -199,6 +199,8 @@ mod tests {
     use std::io::Write;
     use std::os::unix::net::UnixStream;
 
+    use memring_engine::state::BufferLimits;
+
     use super::*;
     use crate::limits::large_values::LargeValueBudget;
     use crate::net::reactor::RawStream;
@@ -212,7 +214,8 @@ mod tests {
 
     #[test]
     fn a_large_block_is_received_where_it_stays() {
-        let (large, pool) = (LargeValueBudget::new(1 << 20, 0), BufferPool::new(SPARE_INPUT_BYTES_MAX));
+        let (large, pool) =
+            (LargeValueBudget::new(BufferLimits::new(1 << 20, 0, None)), BufferPool::new(SPARE_INPUT_BYTES_MAX));
         let frame = [&b"set k 0 0 99991\r\n"[..], &[b'x'; 99_991], b"\r\n"].concat();
         let bytes = [&frame[..], b"get k\r\n"].concat();
         let (mut socket, mut client) = sockets();
@@ -241,7 +244,8 @@ mod tests {
 
     #[test]
     fn the_budget_of_an_aborted_block_is_released() {
-        let (large, pool) = (LargeValueBudget::new(1 << 20, 0), BufferPool::new(SPARE_INPUT_BYTES_MAX));
+        let (large, pool) =
+            (LargeValueBudget::new(BufferLimits::new(1 << 20, 0, None)), BufferPool::new(SPARE_INPUT_BYTES_MAX));
         let mut input = Input::default();
         assert!(input.start_block(
             Mono(0),

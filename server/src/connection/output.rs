@@ -57,9 +57,8 @@ impl Output {
             replies.sent(count);
             sent += count;
         }
-        let unsent = replies.unsent();
-        self.record_written(now, sent, unsent, traffic);
-        Ok(unsent)
+        self.record_written(now, sent, replies, traffic);
+        Ok(replies.unsent())
     }
 
     /// Writes once although the socket is not reported writable, and returns whether it accepted anything. The kernel
@@ -77,17 +76,21 @@ impl Output {
             socket.write(replies.next_piece())?.inspect(|count| replies.sent(*count))
         };
         let sent = sent.unwrap_or(0);
-        self.record_written(now, sent, replies.unsent(), traffic);
+        self.record_written(now, sent, replies, traffic);
         Ok(sent > 0)
     }
 
     /// Updates the byte counts and the time of the last progress after a write.
-    fn record_written(&mut self, now: Mono, sent: usize, unsent: usize, traffic: &Traffic) {
+    fn record_written(&mut self, now: Mono, sent: usize, replies: &Replies, traffic: &Traffic) {
         traffic.count_written(sent);
-        self.unsent_share.set(unsent);
-        if unsent == 0 {
+        if replies.unsent() == 0 {
+            self.unsent_share.set(0);
             self.last_write = None;
-        } else if sent > 0 || self.last_write.is_none() {
+            return;
+        }
+
+        self.unsent_share.set(replies.allocated_bytes());
+        if sent > 0 || self.last_write.is_none() {
             self.last_write = Some(now);
         }
     }

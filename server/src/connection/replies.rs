@@ -47,6 +47,8 @@ pub(super) struct Replies {
     /// The large values that belong into `output`, with the large value budget that they hold.
     pieces: Pieces<Option<SendPermit>>,
     output: BytesMut,
+    /// The capacity that `output` had before its front was sent, or 0.
+    output_capacity: usize,
     pools: Rc<ReplyPools>,
     large: Arc<LargeValueBudget>,
     /// The permits of received large values, by the sequence number of their request. Each is held until that is
@@ -72,6 +74,7 @@ impl Replies {
             pipeline: Pipeline::default(),
             pieces: Pieces::default(),
             output: BytesMut::new(),
+            output_capacity: 0,
             pools,
             large,
             permits: Vec::new(),
@@ -393,6 +396,11 @@ impl Replies {
         self.pieces.bytes() + self.output.len()
     }
 
+    /// Returns the memory that the unsent bytes keep allocated.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.pieces.allocated_bytes() + self.output.capacity().max(self.output_capacity)
+    }
+
     /// Whether all unsent bytes are in one buffer.
     pub(super) fn is_contiguous(&self) -> bool {
         self.pieces.is_empty()
@@ -450,8 +458,10 @@ impl Replies {
     pub(super) fn sent(&mut self, bytes: usize) {
         let bytes = if self.pieces.is_empty() { bytes } else { self.pieces.advance(bytes) };
         if bytes < self.output.len() {
+            self.output_capacity = self.output_capacity.max(self.output.capacity());
             self.output.advance(bytes);
         } else {
+            self.output_capacity = 0;
             self.output.clear();
             self.release_buffer();
         }
@@ -508,6 +518,8 @@ mod tests {
     use memring_protocol::entry::{Expiry, Item, ItemMarks};
     use memring_protocol::text::MetaLine;
 
+    use memring_engine::state::BufferLimits;
+
     use super::*;
     use crate::limits::large_values::PINNED_VALUE_BYTES_MIN;
 
@@ -525,7 +537,7 @@ mod tests {
     }
 
     fn replies(permit: usize) -> Replies {
-        Replies::new(LargeValueBudget::new(permit, 0), Rc::default())
+        Replies::new(LargeValueBudget::new(BufferLimits::new(permit, 0, None)), Rc::default())
     }
 
     /// Takes all there is to send, `most` bytes a write.

@@ -1,4 +1,4 @@
-//! Counts and limits the unsent reply bytes of all connections, so that clients that do not read cannot fill the
+//! Counts and limits the memory that the unsent replies of all connections keep allocated, so that clients that do not read cannot fill the
 //! memory. A second instance counts the bytes of partly received requests.
 //!
 //! Above the limit, a connection may have at most `OVERLOAD_BYTES_MAX` and one reply unsent, and a client that reads
@@ -9,10 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-const LIMIT_BYTES_MIN: usize = 64 << 20;
-
-/// The limit is the memory limit divided by this, if that is more than the minimum.
-const MEMORY_DIVISOR: usize = 8;
+use memring_engine::state::BufferLimits;
 
 /// The unsent bytes at which a connection stops starting requests while the backlog is over its limit.
 const OVERLOAD_BYTES_MAX: usize = 64 * 1024;
@@ -28,9 +25,8 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    pub fn new(memory_limit_bytes: usize) -> Arc<Self> {
-        let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_DIVISOR);
-        Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
+    pub fn new(limits: BufferLimits) -> Arc<Self> {
+        Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes: limits.backlog_bytes })
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -89,9 +85,9 @@ mod tests {
 
     #[test]
     fn what_connections_owe_is_summed_and_given_back() {
-        let backlog = Backlog::new(0);
+        let backlog = Backlog::new(BufferLimits::new(0, 0, None));
         let (mut one, mut other) = (BacklogShare::new(&backlog), BacklogShare::new(&backlog));
-        one.set(LIMIT_BYTES_MIN);
+        one.set(64 << 20);
         assert_eq!((backlog.is_over(), backlog.connection_limit(1 << 20)), (false, 1 << 20));
         other.set(5);
         assert_eq!((backlog.is_over(), backlog.connection_limit(1 << 20)), (true, OVERLOAD_BYTES_MAX));
@@ -106,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_node_with_more_memory_may_owe_more() {
-        let backlog = Backlog::new(8 << 30);
+        let backlog = Backlog::new(BufferLimits::new(0, 8 << 30, None));
         let mut owed = BacklogShare::new(&backlog);
         owed.set(1 << 30);
         assert!(!backlog.is_over());

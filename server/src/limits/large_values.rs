@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use memring_engine::state::BufferLimits;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -21,9 +22,6 @@ pub(crate) const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX;
 /// A value of at least this size needs a permit to be sent. Smaller ones are bounded by each connection's output limit.
 pub(crate) const PINNED_VALUE_BYTES_MIN: usize = 1024 * 1024;
 
-/// The budget in each direction is the memory limit divided by this, but at least the largest item.
-const MEMORY_SHARE: usize = 8;
-
 /// A value is compared with at most this many of its length that are being sent.
 const COMPARED_VALUES_MAX: usize = 8;
 
@@ -32,7 +30,7 @@ const UNIT_BYTES: usize = 4096;
 
 #[derive(Debug)]
 pub struct LargeValueBudget {
-    bytes_max: usize,
+    send_bytes_max: usize,
     /// The receive budget. A value holds it from its announcement until the store has it.
     incoming: Arc<Semaphore>,
     received_bytes: AtomicUsize,
@@ -59,12 +57,10 @@ struct PinnedValue {
 }
 
 impl LargeValueBudget {
-    /// Creates a budget of an eighth of the memory limit, but at least the largest item.
-    pub fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
-        let bytes_max = item_bytes_max.max(memory_limit_bytes / MEMORY_SHARE);
+    pub fn new(limits: BufferLimits) -> Arc<Self> {
         Arc::new(Self {
-            bytes_max,
-            incoming: Arc::new(Semaphore::new(units(bytes_max) as usize)),
+            send_bytes_max: limits.send_bytes,
+            incoming: Arc::new(Semaphore::new(units(limits.receive_bytes) as usize)),
             received_bytes: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             sent: Mutex::default(),
@@ -103,7 +99,7 @@ impl LargeValueBudget {
         let Pinned { bytes, values } = &mut *sent;
         match values.get_mut(&identity(&value)) {
             Some(pinned) => pinned.readers += 1,
-            None if *bytes + value.len() > self.bytes_max => return None,
+            None if *bytes + value.len() > self.send_bytes_max => return None,
             None => {
                 *bytes += value.len();
                 values.insert(identity(&value), PinnedValue { value: value.clone(), readers: 1 });
@@ -130,7 +126,7 @@ impl LargeValueBudget {
 
     /// Whether half of the send budget is in use, so that stalled readers must give up their permits.
     pub(crate) fn is_send_budget_low(&self) -> bool {
-        self.sent_bytes() >= self.bytes_max / 2
+        self.sent_bytes() >= self.send_bytes_max / 2
     }
 
     pub(crate) fn received_bytes(&self) -> usize {
@@ -218,7 +214,7 @@ mod tests {
     fn what_is_received_is_bounded_by_one_item_or_an_eighth_of_memory() {
         let most = 10 * UNIT_BYTES;
         for (item, memory) in [(most, 7 * most), (UNIT_BYTES, 8 * most)] {
-            let large = LargeValueBudget::new(item, memory);
+            let large = LargeValueBudget::new(BufferLimits::new(item, memory, None));
             let first = large.try_reserve_receive(most - UNIT_BYTES).expect("there is capacity");
             assert!(
                 large.try_reserve_receive(UNIT_BYTES + 1).is_none() && large.try_reserve_receive(usize::MAX).is_none()
@@ -234,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_waiter_for_the_budget_is_not_overtaken() {
-        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
+        let large = LargeValueBudget::new(BufferLimits::new(10 * UNIT_BYTES, 0, None));
         let mut cx = Context::from_waker(Waker::noop());
         let first = large.try_reserve_receive(6 * UNIT_BYTES);
         let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
@@ -251,7 +247,7 @@ mod tests {
 
     #[test]
     fn who_gives_up_waiting_stands_in_nobodys_way() {
-        let large = LargeValueBudget::new(10 * UNIT_BYTES, 0);
+        let large = LargeValueBudget::new(BufferLimits::new(10 * UNIT_BYTES, 0, None));
         let first = large.try_reserve_receive(6 * UNIT_BYTES);
         {
             let mut waiting = pin!(Arc::clone(&large).reserve_receive(8 * UNIT_BYTES));
@@ -262,7 +258,7 @@ mod tests {
 
     #[test]
     fn copies_of_one_value_are_sent_from_the_first() {
-        let large = LargeValueBudget::new(100, 0);
+        let large = LargeValueBudget::new(BufferLimits::new(100, 0, None));
         let first = large.try_reserve_send(&Bytes::from(vec![1; 60])).expect("there is capacity");
         let second = large.try_reserve_send(&Bytes::from(vec![1; 60])).expect("it is being sent");
         assert_eq!((second.value().as_ptr(), large.sent_bytes()), (first.value().as_ptr(), 60));
@@ -276,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_value_that_many_are_sent_counts_once() {
-        let large = LargeValueBudget::new(100, 0);
+        let large = LargeValueBudget::new(BufferLimits::new(100, 0, None));
         let (one, other) = (Bytes::from(vec![1; 60]), Bytes::from(vec![2; 60]));
         let pins: Vec<_> = (0..3).map(|_| large.try_reserve_send(&one).expect("there is capacity")).collect();
         assert_eq!(large.sent_bytes(), 60);

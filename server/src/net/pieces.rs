@@ -12,6 +12,8 @@ pub(crate) struct Pieces<T> {
     queue: VecDeque<Piece<T>>,
     /// The sum of their lengths.
     bytes: usize,
+    /// What has been sent of the first one.
+    sent_of_first: usize,
     /// The offset in the buffer at which the last one belongs.
     last_offset: usize,
 }
@@ -33,6 +35,11 @@ impl<T> Pieces<T> {
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Like [`Pieces::bytes`], with all of a value that has been sent in part.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        self.bytes + self.sent_of_first
     }
 
     pub(crate) fn held(&self) -> impl Iterator<Item = &T> {
@@ -71,12 +78,14 @@ impl<T> Pieces<T> {
             let of_value = (left - of_gap).min(piece.value.len());
             piece.value.advance(of_value);
             self.bytes -= of_value;
+            self.sent_of_first += of_value;
 
             if piece.gap > 0 || !piece.value.is_empty() {
                 break;
             }
             left -= of_gap + of_value;
             self.queue.pop_front();
+            self.sent_of_first = 0;
         }
 
         // An idle connection holds no memory.

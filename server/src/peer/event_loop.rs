@@ -365,6 +365,10 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.machine.borrow_mut().has_congested_peer(now)
     }
 
+    pub(crate) fn kept_value_bytes(&self) -> usize {
+        self.machine.borrow().kept_value_bytes()
+    }
+
     /// Whether the worker can currently answer any command from its own store, without other nodes.
     pub(crate) fn has_fast_path(&self) -> bool {
         self.machine.borrow_mut().has_fast_path()
@@ -379,6 +383,8 @@ mod tests {
     use memring_messages::{Reply, Request};
     use memring_protocol::message::RequestId;
     use memring_protocol::ring::NodeName;
+
+    use memring_engine::state::BufferLimits;
 
     use super::*;
     use crate::peer::link::LinkBudget;
@@ -416,7 +422,8 @@ mod tests {
     fn a_cancelled_timer_does_not_wake_the_thread_and_the_next_one_does() {
         let (clock, name) = (Clock::start(), NodeName::new("n1").expect("legal"));
         let security = Arc::new(Security::new(&Config::default(), &name, clock).expect("there are no files"));
-        let links = Links::new(Bytes::new(), security, Arc::new(LinkBudget::new(1 << 20, 1 << 26)), 1);
+        let links =
+            Links::new(Bytes::new(), security, Arc::new(LinkBudget::new(BufferLimits::new(1 << 20, 1 << 26, None))), 1);
         let poller = Poller::new().expect("a poller");
         let parts = LoopParts { clock, links, poller, tracer: None, heartbeat: Arc::default() };
         let thread = EventLoop::new(Alarm::default(), NoEffects, parts);

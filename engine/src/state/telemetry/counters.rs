@@ -308,7 +308,7 @@ counters! {
         ("slow_senders_closed", _) = SinceReset(|process| process.slow_senders_closed);
         /// Clients closed because they did not read their replies.
         ("slow_readers_closed", _) = SinceReset(|process| process.slow_readers_closed);
-        /// Bytes of replies that clients have not read yet.
+        /// Bytes of memory for replies that clients have not read yet.
         ("unsent_reply_bytes", _) = Summed(|node| node.shared.telemetry.process().unsent_reply_bytes);
         /// Bytes of requests that have not arrived completely.
         ("unfinished_request_bytes", _) = Summed(|node| node.shared.telemetry.process().unfinished_request_bytes);

@@ -52,7 +52,7 @@ pub struct ProcessStats {
     pub slow_senders_closed: u64,
     /// Clients closed because they did not read their replies.
     pub slow_readers_closed: u64,
-    /// Bytes of replies that clients have not read yet.
+    /// The memory of replies that clients have not read yet.
     pub unsent_reply_bytes: u64,
     /// Bytes kept of requests that clients have not finished.
     pub unfinished_request_bytes: u64,

@@ -11,9 +11,11 @@ use bytes::Bytes;
 use memring_messages::{Reply, Request};
 use memring_protocol::entry::Item;
 use memring_protocol::key::Key;
+use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::Slot;
+use memring_store::buffer_pool;
 use smallvec::SmallVec;
 
 use super::gather::{KeyRead, KeyReadState, KeyReads};
@@ -29,6 +31,7 @@ use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::reply_buffers::Readers;
 use crate::worker::runtime::tally::ReadKind;
 
 /// The values of single gets share a buffer up to this size. A reply that waits for its turn keeps all of it in memory.
@@ -157,7 +160,8 @@ impl<M> Reads<M> {
         let gathered_rows = gathered.map(|(index, _)| index).take(reads.len()).collect();
 
         let is_hedged = matches!(clients, Clients::Single(_));
-        let buffer = self.reply_buffers.freeze(buffer);
+        let readers = if is_hedged { Readers::Several } else { Readers::One };
+        let buffer = self.reply_buffers.freeze(buffer, readers);
         let sent_at = ctx.mono();
         let waiting = batches.len();
         let id = self.comparisons.insert(ComparedGets {
@@ -344,7 +348,7 @@ impl ComparedGets {
         for index in rows.iter().copied().map(usize::from) {
             let row = &self.rows[index];
             let values = match row.result {
-                RowResult::Hit(item) => vec![(self.keys.slice(row.key()), item.to_item(&self.buffer))],
+                RowResult::Hit(item) => vec![(self.keys.slice(row.key()), detached(item.to_item(&self.buffer)))],
                 RowResult::Miss => Vec::new(),
                 RowResult::Gathered => continue,
             };
@@ -384,4 +388,14 @@ impl ComparedGets {
         }
         ctx.effects.push(Effect::Respond(get.ticket, Response::Values { with_cas: get.with_cas, values }));
     }
+}
+
+/// Copies a value out of the buffer of several gets, if slow clients keep too many such buffers allocated. A connection
+/// copies short values anyway.
+#[inline]
+fn detached(mut item: Item) -> Item {
+    if item.value.len() > INLINE_VALUE_BYTES_MAX && buffer_pool::are_reply_buffers_exhausted() {
+        item.value = Bytes::copy_from_slice(&item.value);
+    }
+    item
 }

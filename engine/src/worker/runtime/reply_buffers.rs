@@ -10,6 +10,14 @@ const RESERVED_BYTES_MAX: usize = 2 << 20;
 /// A reply is sent from a larger buffer only if it fills a quarter of it.
 const SPARSE_BYTES_MAX: usize = 256 * 1024;
 
+/// Who gets the bytes of a buffer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Readers {
+    One,
+    /// Each gets a slice.
+    Several,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct ReplyBuffers {
     /// The expected size of the next reply: that of the last one, rounded up to a power of two.
@@ -28,16 +36,25 @@ impl ReplyBuffers {
     }
 
     /// Converts a filled buffer into its reply.
-    pub(crate) fn freeze(&mut self, buffer: BytesMut) -> Bytes {
+    pub(crate) fn freeze(&mut self, buffer: BytesMut, readers: Readers) -> Bytes {
         self.expected_bytes = buffer.len().next_power_of_two().min(RESERVED_BYTES_MAX);
 
-        if buffer.capacity() > SPARSE_BYTES_MAX && buffer.len() < buffer.capacity() / 4 {
-            // A slow client would hold far more memory than its reply counts for.
-            let copy = buffer_pool::concat(&buffer, &[]);
+        if buffer.capacity() < POOLED_BYTES.start {
+            return buffer.freeze();
+        }
+
+        // A slow client would hold far more memory than its reply counts for.
+        let is_sparse = buffer.capacity() > SPARSE_BYTES_MAX && buffer.len() < buffer.capacity() / 4;
+        if readers == Readers::One && (is_sparse || buffer_pool::are_reply_buffers_exhausted()) {
+            let copy = buffer_pool::exact_copy(&buffer);
             self.put_back(buffer);
             return copy;
         }
-        buffer_pool::share(buffer.into())
+
+        match readers {
+            Readers::One => buffer_pool::share_whole_reply(buffer.into()),
+            Readers::Several => buffer_pool::share_reply(buffer.into()),
+        }
     }
 
     /// Takes back a buffer whose bytes nobody needs.
@@ -55,7 +72,7 @@ mod tests {
     fn reply_of(buffers: &mut ReplyBuffers, bytes: usize) -> Bytes {
         let mut buffer = buffers.take();
         buffer.resize(bytes, 7);
-        buffers.freeze(buffer)
+        buffers.freeze(buffer, Readers::One)
     }
 
     #[test]
@@ -82,7 +99,7 @@ mod tests {
         assert_eq!(buffer.as_ptr(), address);
 
         buffer.resize(100_000, 7);
-        let reply = buffers.freeze(buffer);
+        let reply = buffers.freeze(buffer, Readers::One);
         assert!(reply.as_ptr() != address && reply == [7; 100_000][..]);
     }
 }

@@ -1,6 +1,6 @@
 //! The memory budget for large messages between nodes, shared by all links of the process.
 //!
-//! It covers partly received messages and unsent replies, and is derived from `-I` and `-m`. A message that does not
+//! It covers partly received messages and unsent replies, within the [`BufferLimits`]. A message that does not
 //! fit waits.
 
 use std::collections::BTreeMap;
@@ -8,15 +8,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use memring_protocol::limits::{ITEM_BYTES_MAX, MESSAGE_BYTES_MAX};
+use memring_engine::state::BufferLimits;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::traffic::LinkTraffic;
 use crate::runtime::counter::SharedCounter;
-
-/// The size of a message beyond its largest item: that item's fields, and a page of smaller items.
-const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 
 /// The granularity of the budget.
 const UNIT_BYTES: usize = 64 * 1024;
@@ -41,15 +38,13 @@ pub struct LinkBudget {
 pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
 
 impl LinkBudget {
-    /// Creates the budget of a node with these `-I` and `-m`.
-    pub fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
-        let largest = item_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
-        let incoming_bytes_max = largest.max(memory_limit_bytes / 8);
+    pub fn new(limits: BufferLimits) -> Self {
+        let incoming_bytes_max = limits.link_bytes;
         Self {
             incoming: Arc::new(Semaphore::new(units(incoming_bytes_max) as usize)),
             incoming_bytes_max,
             replies_bytes: AtomicUsize::new(0),
-            requests_bytes_max: largest.max(memory_limit_bytes / 4),
+            requests_bytes_max: limits.link_queue_bytes,
             links_given_up: SharedCounter::default(),
             traffic: LinkTraffic::default(),
             queues: Mutex::default(),
@@ -115,14 +110,17 @@ fn units(bytes: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use memring_protocol::limits::{ITEM_BYTES_MAX, MESSAGE_BYTES_MAX};
+
     use super::*;
 
     const MIB: usize = 1024 * 1024;
+    const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 
     #[test]
     fn the_largest_item_always_fits_alone() {
         for (item, memory) in [(10 * 1024, 64 * MIB), (128 * MIB, 256 * MIB), (ITEM_BYTES_MAX, 2 * ITEM_BYTES_MAX)] {
-            let budget = LinkBudget::new(item, memory);
+            let budget = LinkBudget::new(BufferLimits::new(item, memory, None));
             let largest = item + MESSAGE_OVERHEAD_BYTES;
             assert!(!budget.never_fits(largest) && budget.never_fits(largest.max(memory / 8) + 1));
             let taken = budget.try_acquire(largest).expect("nothing is taken");
@@ -134,7 +132,7 @@ mod tests {
 
     #[test]
     fn what_threads_have_to_send_is_summed_by_peer() {
-        let budget = LinkBudget::new(MIB, 8 * MIB);
+        let budget = LinkBudget::new(BufferLimits::new(MIB, 8 * MIB, None));
         let [a, b] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let (one, other) = (budget.add_queues(), budget.add_queues());
         *one.lock() = BTreeMap::from([(a, 5), (b, 7)]);
@@ -146,7 +144,7 @@ mod tests {
 
     #[test]
     fn one_reply_may_pass_the_limit() {
-        let budget = LinkBudget::new(MIB, 8 * MIB);
+        let budget = LinkBudget::new(BufferLimits::new(MIB, 8 * MIB, None));
         budget.add_reply(2 * MIB);
         assert!(!budget.is_full_of_replies());
         budget.add_reply(1);

@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use memring_config::Config;
 use memring_engine::effect::{Effect, LinkId, PartialSend};
 use memring_engine::now::{Mono, Now};
+use memring_engine::state::BufferLimits;
 use memring_engine::state::PeerAddresses;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_messages::wire::{decode, encode_for_any_peer as encode};
@@ -154,7 +155,7 @@ fn preamble_of(features: Option<u64>) -> BytesMut {
 }
 
 fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
-    machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 8 * ITEM_MAX)), None)
+    machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 8 * ITEM_MAX, None))), None)
 }
 
 fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
@@ -308,7 +309,7 @@ fn strangers_are_turned_away() {
 
 #[test]
 fn a_peer_that_cannot_be_dialled_is_left_alone_for_a_while() {
-    let links = Links::new(Bytes::new(), open(), Arc::new(LinkBudget::new(1024, 1024)), 1);
+    let links = Links::new(Bytes::new(), open(), Arc::new(LinkBudget::new(BufferLimits::new(1024, 1024, None))), 1);
     let peer: SocketAddr = "127.0.0.1:1".parse().expect("an address");
     let mut now = Mono(1_000_000);
     for wait_ms in [100, 200, 400, 400] {
@@ -336,8 +337,9 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         // The budget fits one of the large messages at a time.
-        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
-        let (requester, notes) = machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 64 * ITEM_MAX)), None);
+        let budget = Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)));
+        let (requester, notes) =
+            machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 64 * ITEM_MAX, None))), None);
         let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000, 40_000, 200_000];
         for (id, size) in sizes.iter().enumerate() {
             assert!(send_request(&requester, address, &large(id as u64, *size)));
@@ -373,7 +375,9 @@ fn requests_that_fit_one_frame_keep_their_order_whatever_their_size() {
                 assert!(send_request(&requester, address, &ending(id, *size, expiry)));
             }
 
-            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+            let (seen, _link) =
+                answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None)
+                    .await;
             until(|| notes.borrow().replies.len() == sizes.len()).await;
 
             let sent = (0..).zip(sizes).map(|(id, size)| (RequestId(id), Bytes::from(vec![id as u8; size])));
@@ -389,7 +393,9 @@ fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &large(1, 10_000_000)));
         assert!(send_request(&requester, address, &large(2, 400_000)));
-        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(1024 * 1024, 1024 * 1024)), None).await;
+        let (seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(1024 * 1024, 1024 * 1024, None))), None)
+                .await;
         until(|| notes.borrow().replies.len() == 2).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([2]));
@@ -423,7 +429,8 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
         let (listener, address) = listener().await;
         let mut newer = TcpStream::connect(address).await.expect("a connection");
         newer.write_all(&bytes).await.expect("sent");
-        let _link = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        let _link =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
         let (mut received, mut replies) = (BytesMut::new(), Vec::new());
         while decode_preamble(&mut received).expect("a preamble").is_none() {
             assert!(newer.read_buf(&mut received).await.expect("readable") > 0);
@@ -443,7 +450,7 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
 fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
+        let budget = Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)));
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
         let (seen, link) = answer_next(&listener, &budget, None).await;
@@ -464,7 +471,9 @@ fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
         assert!(send_request(&requester, address, &request(9)));
         assert!(send_request(&requester, address, &large(1, 3_000_000)));
         assert!(send_request(&requester, address, &large(2, 9_000_000)));
-        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), Some(0)).await;
+        let (seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), Some(0))
+                .await;
         until(|| notes.borrow().replies.len() == 3).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([1]));
@@ -486,7 +495,9 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
                 encode(confirm(id), &mut requests).expect("it fits");
             }
             stream.write_all(&requests).await.expect("sent");
-            let (_seen, link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+            let (_seen, link) =
+                answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None)
+                    .await;
             let mut heard = BytesMut::new();
             // Beside the preamble, which an older release does not get.
             let said = |heard: &[u8]| frames(heard).map(|kinds| kinds.into_iter().filter(|kind| *kind != 0).collect());
@@ -510,7 +521,12 @@ fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
             for (id, ends) in [(1, whole), (2, exact), (3, Expiry::NEVER)] {
                 assert!(send_request(&requester, address, &ending(id, 10, ends)));
             }
-            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), features).await;
+            let (seen, _link) = answer_next(
+                &listener,
+                &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))),
+                features,
+            )
+            .await;
             until(|| notes.borrow().replies.len() == 3).await;
             assert_eq!(seen.borrow().ends, [whole, second, Expiry::NEVER]);
             assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
@@ -538,7 +554,12 @@ fn only_a_peer_that_is_known_to_support_partial_entries_gets_them() {
             };
 
             send_partial(1);
-            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), features).await;
+            let (seen, _link) = answer_next(
+                &listener,
+                &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))),
+                features,
+            )
+            .await;
             until(|| notes.borrow().replies.len() == 1).await;
 
             send_partial(2);
@@ -556,7 +577,8 @@ fn every_acknowledgement_of_a_frame_is_heard() {
         for id in 0..5000 {
             assert!(send_request(&requester, address, &confirm(id << 20)));
         }
-        let (_seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        let (_seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
         until(|| notes.borrow().replies.len() == 5000).await;
         assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
     });
@@ -570,7 +592,8 @@ fn writes_that_arrive_together_are_prefetched_in_groups_before_they_are_delivere
         let count = PREFETCH_KEYS_MAX + 5;
         assert!(send_request(&requester, address, &request(1000)));
         (0..count as u64).for_each(|id| assert!(send_request(&requester, address, &large(id, 10))));
-        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        let (seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
         until(|| notes.borrow().replies.len() == 1 + count).await;
         let groups = seen.borrow_mut().prefetches.split_off(0);
         assert!(groups.len() >= 2 && groups.iter().all(|(size, _)| *size <= PREFETCH_KEYS_MAX), "{groups:?}");

@@ -32,7 +32,7 @@ async fn pair_with(config: &Config, features: impl Fn(u64) -> u64) -> [Node; 2] 
         let (mut bytes, all) = (BytesMut::new(), Preamble::new("test", name_of(address), 1));
         let features = if address == lower { features(all.features) } else { all.features };
         encode_preamble(&Preamble { features, address: Some(address), ..all }, &mut bytes);
-        let budget = Arc::new(LinkBudget::new(ITEM_MAX, 8 * ITEM_MAX));
+        let budget = Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 8 * ITEM_MAX, None)));
         let security = Arc::new(Security::new(config, &name_of(address), Clock::start()).expect("there are no files"));
         let (thread, notes) = machine_of(Links::new(bytes.freeze(), security, budget, 1).with_addresses(&addresses));
         Node { thread, notes, listener, address, addresses }
