@@ -42,20 +42,23 @@ def start_together(nodes):
 
 
 @contextlib.contextmanager
-def started_ring(binary, product, has_data_dir):
-    with tempfile.TemporaryDirectory(prefix="memring-planned-") as folder, Ring(binary, product, Path(folder), has_data_dir) as ring:
+def started_ring(binary, product, has_data_dir, megabytes=MEMORY_MB):
+    with (
+        tempfile.TemporaryDirectory(prefix="memring-planned-") as folder,
+        Ring(binary, product, Path(folder), has_data_dir, megabytes) as ring,
+    ):
         for node in ring.nodes:
             node.wait_until_started()
         yield ring
 
 
 class Ring(Cluster):
-    def __init__(self, binary, product, folder, has_data_dir):
+    def __init__(self, binary, product, folder, has_data_dir, megabytes):
         self.values = yaml.safe_load((VALUES / f"{product}.yaml").read_text())
         self.config = folder / "memring.toml"
         self.config.write_text(configuration(self.values))
 
-        options = ["--config", str(self.config), *f"--memory-limit {MEMORY_MB} --threads 2 --io epoll".split()]
+        options = ["--config", str(self.config), *f"--memory-limit {megabytes} --threads 2 --io epoll".split()]
         super().__init__([binary], NODES, options, data=folder if has_data_dir else None)
 
     def join(self):
