@@ -7,7 +7,8 @@ It prints a line for each case, and exits with 1 if a count is above its limit. 
 flight at a time. Requests count in the worker threads of all nodes.
 
 On a busy machine, nodes under callgrind suspect each other, hedge reads and repair copies. That only adds to a count, so the least
-of several rounds counts, and a case that is above its limit gets more rounds.
+of several rounds counts, and a case that is above its limit gets more rounds. A round also takes longer there, so the allocations
+of idle nodes in that time are subtracted.
 """
 
 import itertools
@@ -26,8 +27,8 @@ from harness.cluster import wait_until_synced
 
 # The limits of requests are about a tenth above the least counts, which depend a little on how the nodes are scheduled.
 LIMITS = {
-    "get through a replica": Counts(instructions=20_200, allocations=2.7),
-    "get through a non-replica": Counts(instructions=27_200, allocations=2.7),
+    "get through a replica": Counts(instructions=20_200, allocations=2.2),
+    "get through a non-replica": Counts(instructions=27_200, allocations=2.2),
     "set through a replica": Counts(instructions=34_800, allocations=5.6),
     "set through a non-replica": Counts(instructions=42_600, allocations=6.8),
     "20 sets in a pipeline, on one link": Counts(instructions=650_000, allocations=133),
@@ -108,8 +109,13 @@ def store(node: Node, keys: list[bytes]) -> None:
 def cases(callgrind: Callgrind, nodes: list[Node], held: list[bytes], missing: list[bytes]) -> dict[str, Callable[[], Counts]]:
     """Returns what counts one round of each case. The last node holds none of the keys."""
 
+    def idle_workers() -> Counts:
+        return callgrind.count_idle(IDLE_SECONDS, all_threads=False)
+
+    idle = least_counts(nodes, idle_workers, LIMITS["idle second of the workers"])
+
     def counter(requests: Requests) -> Callable[[], Counts]:
-        return lambda: callgrind.count([requests.send])[0].divided_by(requests.count)
+        return lambda: callgrind.count_beyond_idle(requests.send, idle.allocations).divided_by(requests.count)
 
     replicas, non_replica = nodes[:-1], nodes[-1:]
     single_gets = [gets([key], []) for key in held]
@@ -122,7 +128,7 @@ def cases(callgrind: Callgrind, nodes: list[Node], held: list[bytes], missing: l
         "set through a non-replica": counter(Requests(non_replica, single_sets, 300)),
         "20 sets in a pipeline, on one link": counter(Requests(non_replica, [sets(held)], 30)),
         "get of 20 keys, half of which miss": counter(Requests(non_replica, [gets(held[: len(missing)], missing)], 60)),
-        "idle second of the workers": lambda: callgrind.count_idle(IDLE_SECONDS, all_threads=False),
+        "idle second of the workers": lambda: idle,
         "idle second of all threads": lambda: callgrind.count_idle(IDLE_SECONDS, all_threads=True),
     }
 

@@ -46,6 +46,14 @@ class Callgrind:
         self._reset()
         return [self._count_round(send) for send in rounds]
 
+    def count_beyond_idle(self, send: Round, idle_allocations: float) -> Counts:
+        """Counts one round, without the allocations that the workers make in each second anyway."""
+        self._reset()
+        start = time.monotonic()
+        counts = self._count_round(send)
+
+        return Counts(counts.instructions, counts.allocations - idle_allocations * (time.monotonic() - start))
+
     def count_idle(self, seconds: float, *, all_threads: bool) -> Counts:
         """Waits, and returns what one second has cost the workers, or all threads."""
         self._reset()

@@ -27,13 +27,13 @@ BLOCK_BYTES = 256_000
 QUERY_TIER = ["-I", "1m", "--cold-replicas", "1", "--read", "one", "--write", "one"]
 NODE_MIB = 16
 
-# The bytes of one pipeline of sets, and of the reply to one get.
-BATCH_BYTES = 512_000
+# The bytes of one pipeline of sets, and of the reply to one get. A block is sent alone: how much of a second one arrives with the
+# first, and is therefore copied, would depend on timing.
+BATCH_BYTES = 500_000
 
 # The most copies of a byte that is served, and of one that is stored. A chunk passes through the read buffers of its client and of a
-# link, which hold several at once. A block is received into the buffer in which it stays, except for its first read, whose length depends
-# on timing. A whole copy of a block on its way between nodes would add two thirds.
-COPIES_MAX = {CHUNK_BYTES: (0.4, 4.0), BLOCK_BYTES: (0.3, 0.6)}
+# link, which hold several at once. A block is received into the buffer in which it stays.
+COPIES_MAX = {CHUNK_BYTES: (0.4, 4.0), BLOCK_BYTES: (0.15, 0.4)}
 
 # What keys, versions and acknowledgements may add to the bytes of refills.
 MESSAGE_OVERHEAD = 0.1
