@@ -94,6 +94,8 @@ races: ## two commands on one key, in all orders of their messages within a boun
 mutants: ## break one rule of the cluster at a time: the simulator must notice (MUTANTS="name name" runs some)
 	scripts/mutants.sh
 
+short-mutants: ## CI's share of the mutants: all are built, and a few run
+
 ##@ Real nodes
 
 slow-tests: ## the tests that are too slow for `make test`, and 20 seeds
@@ -130,6 +132,7 @@ busy-restarts: ## fifty restarts of a whole cluster on saturated processors
 import: ## half a million items, copied from memcached
 mirror: ## mirrors between two regions, through faults (root)
 eviction: ## which items survive seeded mixes, beside a memcached that holds as many
+recent-chunks: ## hit ratios of the chart's values files for chunks that are read while they are recent, beside memcached
 shares: ## a scan beside a namespace with a share of the memory
 large-values: ## values of 16 KB to megabytes: copies, network traffic and memory; a shard of more than 4 GiB
 top: ## `memring top` in a terminal

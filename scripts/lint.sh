@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # `make lint`: scripts/lint.sh [rust|scripts]…, both by default.
-#   rust     rustfmt, clippy and rustdoc
+#   rust     rustfmt, clippy and rustdoc; the first two also on the fuzz targets
 #   scripts  ruff and shellcheck on new Python and shell files, and mypy on the harness and on new Python files that are not tests
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
@@ -14,6 +14,11 @@ lint_rust() {
   step "rustfmt" cargo fmt --all --check
   step "clippy" cargo clippy --locked --workspace --all-targets -- -D warnings
   step "rustdoc" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps
+
+  # They are outside the workspace.
+  step "rustfmt of the fuzz targets" cargo fmt --manifest-path fuzz/Cargo.toml --check
+  step "clippy of the fuzz targets" cargo clippy --locked --manifest-path fuzz/Cargo.toml \
+    --target-dir "${CARGO_TARGET_DIR:-target}/fuzz-lint" -- -D warnings
 }
 
 # Prints the files, committed or not, that the exempt commit lacks. Each name ends with a NUL byte.

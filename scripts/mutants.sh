@@ -1,12 +1,20 @@
 #!/usr/bin/env bash
 # `make mutants`: breaks one rule of the cluster at a time in a copy of the tree, and expects the simulator to notice.
 # A mutant that nobody notices is a promise that nobody checks. MUTANTS="name name" runs some, SEEDS=n bounds the search.
+# `scripts/mutants.sh short` builds all mutants without optimisation, and runs a few whose tests are fast enough for that.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 seeds=${SEEDS:-300}
 work=$PWD/target/mutants
 tree=$work/tree
-names=() tests=() replacements=''
+names=() tests=() replacements='' build_options=()
+
+if [ "${1:-}" = short ]; then
+  MUTANTS="recovery_from_one_source late_attempts_ordered retried_touch_reports_a_miss late_attempt_wins refused_set_keeps_old_value"
+  for package in engine messages protocol simulator store; do
+    build_options+=(--config "profile.dev.package.memring-$package.opt-level=0")
+  done
+fi
 
 export CARGO_TARGET_DIR=$work/target
 # A checker must notice the mutant, not a check that a release lacks.
@@ -18,6 +26,11 @@ export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECK
 mutant() {
   local name=$1 test=$2 file=$3
   shift 3
+  while [ $# -gt 1 ]; do
+    replacements+=$name$'\t'$file$'\t'$1$'\t'$2$'\n'
+    shift 2
+  done
+
   if [ -n "${MUTANTS:-}" ] && [[ " $MUTANTS " != *" $name "* ]]; then return; fi
   case $test in
     sim) test=sim::no_acknowledged_write ;;
@@ -26,10 +39,6 @@ mutant() {
     *) test=scenarios::$test ;;
   esac
   names+=("$name") tests+=("$test")
-  while [ $# -gt 1 ]; do
-    replacements+=$name$'\t'$file$'\t'$1$'\t'$2$'\n'
-    shift 2
-  done
 }
 
 # run_test MUTANT TEST [SEED]: prints the test's output. One build has all mutants, and the variable MUTANT turns one on.
@@ -49,11 +58,15 @@ passes_unmutated() {
 }
 
 run_mutants() {
-  local command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml")
+  local command=(cargo "${build_options[@]}" test --quiet --locked --manifest-path "$tree/Cargo.toml")
   local caught=0 survivors=0 broken=0 index name test log start
   local -A passed
   printf %s "$replacements" | scripts/mutate.py "$tree" || return
-  "${command[@]}" --test cluster --test cli --no-run >"$work/build.log" 2>&1 || { echo "the mutants do not compile: $work/build.log" && return 1; }
+  "${command[@]}" --test cluster --test cli --no-run >"$work/build.log" 2>&1 || {
+    grep -A 12 -E '^error' "$work/build.log"
+    echo "the mutants do not compile: $work/build.log"
+    return 1
+  }
   for index in "${!names[@]}"; do
     name=${names[index]} test=${tests[index]} start=$SECONDS
     log=$work/$name.log
@@ -77,10 +90,6 @@ run_mutants() {
 complaint() {
   grep -m1 -E '^seed [0-9]+: ' "$1" || grep -m1 -A1 'panicked at' "$1" | tail -n 1
 }
-
-rm -rf "$tree"
-mkdir -p "$tree"
-git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents --target-directory "$tree"
 
 # Quorums counted one short.
 mutant writes_one_short sim engine/src/cluster/quorum.rs \
@@ -521,8 +530,8 @@ mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure 
   'self.repeat_missed_failures(now, &mut output);' \
   'let _ = Self::repeat_missed_failures;'
 mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/calls.rs \
-  'open.call.peer == peer && !open.is_large &&' \
-  'open.call.peer == peer && open.is_large &&'
+  '|open: &OpenCall| open.is_large ||' \
+  '|open: &OpenCall| !open.is_large ||'
 mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/compare.rs \
   'self.gather(ctx, id, differing, None);' \
   'drop::<Vec<u16>>(differing);'
@@ -1041,7 +1050,7 @@ mutant cut_off_copy_counts sim/a_long_outage engine/src/control/peers/isolation.
 mutant removable_minority_serves sim/a_long_outage engine/src/control/peers/isolation.rs \
   'if may_be_proposed && is_majority(silent.len()) {' \
   'if false {'
-mutant outdated_progress_kept sim/a_long_outage engine/src/control/copies/mod.rs \
+mutant outdated_progress_kept outages/what_an_isolated_node engine/src/control/copies/mod.rs \
   '} else if self.is_owned(partition) {' \
   '} else if false {'
 mutant shorter_timeouts_ignored outages/a_node_that_waits_longer engine/src/control/peers/timeouts.rs \
@@ -1099,8 +1108,25 @@ mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage engine/src/worker/
 mutant large_value_fails_reads sim/a_long_outage engine/src/replica/mod.rs \
   'if applied == ApplyOutcome::TooLarge {' \
   'if false {'
-mutant unstored_entry_not_marked sim/a_long_outage engine/src/cluster/recovery.rs \
-  'progress.refused = progress.refused.merge(mark);' \
-  'let _ = (progress, mark);'
+mutant unstored_entry_not_marked outages/a_value_that_a_recovery engine/src/cluster/voucher.rs \
+  'evicted.chain(refused).fold(' \
+  'evicted.chain(refused.map(|_| EvictionMark { stamp: memring_protocol::version::Stamp(1), ..EvictionMark::NONE })).fold('
+mutant older_entry_replaces_unstored outages/a_value_that_a_recovery engine/src/cluster/voucher.rs \
+  'is_some_and(|refused| *refused > version)' \
+  'is_some_and(|_| false)'
+
+# Full links.
+mutant stalled_read_abandoned overload/no_read_misses engine/src/worker/dispatcher.rs \
+  'ctx.shared.peers.was_congested(ctx.topology, slot, ctx.worker, now)' \
+  'false'
+mutant congested_peer_not_queried overload/no_read_misses engine/src/worker/read/gather.rs \
+  '!is_silent(*slot) || may_be_congested(*slot)' \
+  '!is_silent(*slot)'
+mutant congested_pong_ignored overload/no_read_misses engine/src/state/members/peers.rs \
+  'has_congested_pong ||' \
+  'false ||'
+mutant batch_returns_unwanted_value batches/a_pipeline_takes engine/src/worker/command/batch.rs \
+  'builder.wants_value.unwrap_or(true)' \
+  'true'
 
 run_mutants

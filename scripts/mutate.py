@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Puts all mutants into a source tree, so that one build serves them all: mutate.py TREE < MUTANTS
+"""Copies the checkout to TREE with all mutants, so that one build serves them all: mutate.py TREE < MUTANTS
 
 The input has a line for each replacement: name, file, old text and new text, separated by tabs. The function that contains the
 old text gets a mutated copy of its body, which runs if the variable MUTANT has that name.
 """
 
 import re
+import subprocess
 import sys
 from collections import defaultdict
 from pathlib import Path
@@ -37,19 +38,42 @@ def mutate(source: str, replacements: list[Replacement]) -> str:
     return source
 
 
+def read_checkout() -> dict[Path, bytes]:
+    listing = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], text=True)
+    return {path: path.read_bytes() for path in map(Path, listing.split("\0")) if path.is_file()}
+
+
+def write_tree(tree: Path, files: dict[Path, bytes]) -> None:
+    """Leaves unchanged files as they are, so that cargo does not build them again."""
+    for copy in list(tree.rglob("*")):
+        if copy.is_file() and copy.relative_to(tree) not in files:
+            copy.unlink()
+
+    for path, content in files.items():
+        copy = tree / path
+        if not copy.is_file() or copy.read_bytes() != content:
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_bytes(content)
+            copy.chmod(path.stat().st_mode)
+
+
 def main() -> int:
     by_file: dict[str, list[Replacement]] = defaultdict(list)
     for line in sys.stdin:
         name, file, old, new = line.removesuffix("\n").split("\t")
         by_file[file].append((name, old, new))
+
+    files = read_checkout()
     status = 0
     for file, replacements in by_file.items():
-        path = Path(sys.argv[1]) / file
+        path = Path(file)
         try:
-            path.write_text(mutate(path.read_text(), replacements))
+            files[path] = mutate(path.read_text(), replacements).encode()
         except (OSError, ValueError) as error:
             print(f"{file}: {error}", file=sys.stderr)
             status = 1
+
+    write_tree(Path(sys.argv[1]), files)
     return status
 
 

@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 untimed=(test lint gate slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction
-  shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
+  recent-chunks shares planned busy-restarts chart interface e2e client uring short-mutants mutants old-kernel page top container packages systemd manual
   large-values kubernetes short-faults faults upgrade fuzz mirror crates pgo release-files cargo-install arm musl macos)
 # A busy machine can fail these.
 timed=(quick-build tls-cost io-cost abuse e2e-timed idle mirror-bench soak)
@@ -98,6 +98,7 @@ run_part() {
     macos) step "the client for macOS" scripts/targets.sh macos ;;
     chart) step "helm chart" scripts/chart.sh ;;
     fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;
+    short-mutants) beside "all mutants built, and a few run" chrt --idle 0 scripts/mutants.sh short ;;
     mutants) beside "mutants" chrt --idle 0 scripts/mutants.sh ;;
     *) need_binary && run_part_with_binary "$1" ;;
   esac
@@ -149,6 +150,10 @@ run_part_with_binary() {
     eviction)
       step "memcached" scripts/install-tools.sh memcached
       step "survival of items beside memcached" python3 -B tests/eviction "$MEMRING_BIN" .tools/bin/memcached
+      ;;
+    recent-chunks)
+      step "memcached and PyYAML" scripts/install-tools.sh memcached charts
+      step "recent chunks beside memcached" .tools/charts/venv/bin/python -uB tests/recent_chunks "$MEMRING_BIN" .tools/bin/memcached
       ;;
     shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
     planned) step "planned operations with the chart's values" scripts/planned.sh ;;
