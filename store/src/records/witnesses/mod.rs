@@ -41,8 +41,19 @@ pub(crate) struct WitnessTable {
     blocks: Vec<(Token, Box<Block>)>,
     len: usize,
     bytes: usize,
-    /// The result of the last lookup. One request looks its token up several times.
-    last_lookup: Cell<Option<(Token, Option<Witness>)>>,
+    /// One request reads its token's record several times, and then changes it.
+    last_lookup: Cell<Option<Lookup>>,
+}
+
+/// The result of a search. It is valid until the table changes.
+#[derive(Clone, Copy, Debug)]
+struct Lookup {
+    token: Token,
+    /// The position of the token's block. It is past the end if there is none.
+    block: usize,
+    /// The row that has the record, or where it would be inserted.
+    row: usize,
+    found: Option<Witness>,
 }
 
 #[derive(Debug)]
@@ -70,18 +81,21 @@ impl WitnessTable {
 
     #[inline(never)]
     pub(crate) fn get(&self, token: Token) -> Option<Witness> {
-        if let Some((last, found)) = self.last_lookup.get()
-            && last == token
-        {
-            return found;
-        }
-
-        let found = self.find(token);
-        self.last_lookup.set(Some((token, found)));
-        found
+        self.look_up(token).found
     }
 
-    /// Returns the position of the block that a token belongs to. It is past the end if there is none.
+    #[inline]
+    fn look_up(&self, token: Token) -> Lookup {
+        if let Some(last) = self.last_lookup.get().filter(|last| last.token == token) {
+            return last;
+        }
+
+        let lookup = self.search(token);
+        self.last_lookup.set(Some(lookup));
+        lookup
+    }
+
+    /// See [`Lookup::block`].
     #[inline]
     fn block_index(&self, token: Token) -> usize {
         self.blocks.partition_point(|(end, _)| *end < token)
@@ -93,10 +107,14 @@ impl WitnessTable {
         self.blocks[self.block_index(token)..].iter().map(|(end, block)| (*end, &**block))
     }
 
-    fn find(&self, token: Token) -> Option<Witness> {
-        let (_, block) = self.blocks_from(token).next()?;
-        let index = block.rows.search(token.0).ok()?;
-        Some(Witness::from_row(block.rows.get(index)))
+    fn search(&self, token: Token) -> Lookup {
+        let absent = Lookup { token, block: self.block_index(token), row: 0, found: None };
+        let Some((_, block)) = self.blocks.get(absent.block) else { return absent };
+
+        match block.rows.search(token.0) {
+            Ok(row) => Lookup { row, found: Some(Witness::from_row(block.rows.get(row))), ..absent },
+            Err(row) => Lookup { row, ..absent },
+        }
     }
 
     /// Reads what lookups of up to `N` tokens will need, so that their cache misses overlap. The result only keeps the reads
@@ -126,46 +144,41 @@ impl WitnessTable {
 
     /// Stores a record in place of any with its token.
     pub(super) fn put(&mut self, witness: Witness) {
+        let lookup = self.look_up(witness.token);
         self.last_lookup.set(None);
 
         let row = witness.to_row();
-        let at = self.block_index(witness.token);
-        let Some(&mut (end, ref mut block)) = self.blocks.get_mut(at) else {
+        let Some(&mut (end, ref mut block)) = self.blocks.get_mut(lookup.block) else {
             return self.add_block(Token(u64::MAX), &[row]);
         };
 
-        let position = block.rows.search(witness.token.0);
         if !block.rows.fits(&row) || block.rows.len() == ROWS_MAX {
             let mut rows = self.take_block(end);
-            match position {
-                Ok(index) => rows[index] = row,
-                Err(index) => rows.insert(index, row),
+            match lookup.found {
+                Some(_) => rows[lookup.row] = row,
+                None => rows.insert(lookup.row, row),
             }
             return self.add_block(end, &rows);
         }
 
         self.bytes -= block.bytes();
-        match position {
-            Ok(index) => block.rows.set(index, &row),
-            Err(index) => block.rows.insert(index, &row),
+        match lookup.found {
+            Some(_) => block.rows.set(lookup.row, &row),
+            None => block.rows.insert(lookup.row, &row),
         }
         block.lower_bounds_to(&witness);
         self.bytes += block.bytes();
-        self.len += usize::from(position.is_err());
+        self.len += usize::from(lookup.found.is_none());
     }
 
     pub(super) fn remove(&mut self, token: Token) -> Option<Witness> {
-        if matches!(self.last_lookup.take(), Some((last, None)) if last == token) {
-            return None;
-        }
+        let lookup = self.look_up(token);
+        let removed = lookup.found?;
+        self.last_lookup.set(None);
 
-        let at = self.block_index(token);
-        let &mut (end, ref mut block) = self.blocks.get_mut(at)?;
-        let index = block.rows.search(token.0).ok()?;
-        let removed = Witness::from_row(block.rows.get(index));
-
+        let (end, ref mut block) = self.blocks[lookup.block];
         self.bytes -= block.bytes();
-        block.rows.remove(index);
+        block.rows.remove(lookup.row);
         self.bytes += block.bytes();
         self.len -= 1;
 

@@ -3,13 +3,11 @@
 //!
 //! All rows have the same length, so any of them is read without decoding the others.
 
-use std::cmp::Ordering;
+/// The range of the first column is divided into this many equal parts, the *buckets*.
+const BUCKETS: usize = 16;
 
-/// After so many probes a search bisects, because the numbers are not spread evenly.
-const INTERPOLATED_PROBES: u32 = 6;
-
-/// The first probe is usually wrong by fewer than ten rows, which are these cache lines around it.
-const PREFETCH_OFFSETS: [isize; 5] = [-128, -64, 0, 64, 128];
+/// An estimate is usually wrong by fewer than five rows, which are these cache lines around it.
+const PREFETCH_OFFSETS: [isize; 3] = [-64, 0, 64];
 
 /// A field is read and written as 128 bits, which may reach this far beyond the last row.
 const PADDING_BYTES: usize = size_of::<u128>();
@@ -23,11 +21,17 @@ pub(super) struct PackedRows<const COLUMNS: usize> {
     bases: [u64; COLUMNS],
     /// The bits of each column, 0 if all rows have the same number there.
     widths: [u8; COLUMNS],
-    /// Bounds of the first column, which only guide the search.
-    lowest: u64,
-    highest: u64,
+    /// For each bucket, the number of rows in it and before it. They only guide the search.
+    bucket_ends: [u16; BUCKETS],
     row_bytes: u8,
     len: u16,
+}
+
+/// Where a number lies in the range of the first column.
+struct BucketPosition {
+    bucket: usize,
+    /// How far into the bucket, in 65,536ths.
+    fraction: u16,
 }
 
 impl<const COLUMNS: usize> PackedRows<COLUMNS> {
@@ -47,10 +51,11 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
 
         let row_bytes = widths.iter().map(|width| usize::from(*width)).sum::<usize>().div_ceil(8);
         let mut packed =
-            Self { bytes: Vec::new(), bases, widths, lowest: u64::MAX, highest: 0, row_bytes: row_bytes as u8, len: 0 };
+            Self { bytes: Vec::new(), bases, widths, bucket_ends: [0; BUCKETS], row_bytes: row_bytes as u8, len: 0 };
         packed.set_len(rows.len());
         for (index, row) in rows.iter().enumerate() {
             packed.set(index, row);
+            packed.count_in_bucket(row[0], 1);
         }
         packed
     }
@@ -65,43 +70,24 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
 
     /// Like [`slice::binary_search`], for rows that are sorted by their first column.
     ///
-    /// Those numbers are mostly spread evenly, so the first probes interpolate. They land within a cache line or two of
-    /// the row, where bisection reads seven.
+    /// A node has only some arcs of the ring, so tokens are spread evenly within most buckets, but not within the whole
+    /// range. The search starts within a cache line or two of the row, where bisection reads seven.
     pub(super) fn search(&self, first: u64) -> Result<usize, usize> {
-        let mut candidates = 0..self.len();
-        let mut lowest = self.lowest;
-        let mut highest = self.highest;
-        let mut probes = 0;
-
-        while !candidates.is_empty() {
-            let index = if probes < INTERPOLATED_PROBES {
-                candidates.start + interpolate(first, lowest, highest, candidates.len())
-            } else {
-                candidates.start.midpoint(candidates.end)
-            };
-
-            let found = self.field(self.start_of(index) * 8, 0);
-            match found.cmp(&first) {
-                Ordering::Less => {
-                    candidates.start = index + 1;
-                    lowest = found;
-                }
-                Ordering::Equal => return Ok(index),
-                Ordering::Greater => {
-                    candidates.end = index;
-                    highest = found;
-                }
-            }
-            probes += 1;
+        let mut index = self.estimate(first);
+        while index > 0 && self.first_of(index - 1) >= first {
+            index -= 1;
+        }
+        while index < self.len() && self.first_of(index) < first {
+            index += 1;
         }
 
-        Err(candidates.start)
+        if index < self.len() && self.first_of(index) == first { Ok(index) } else { Err(index) }
     }
 
     /// Reads the cache lines that a search for `first` will probably need. The result only keeps the reads alive.
     #[inline]
     pub(super) fn prefetch(&self, first: u64) -> usize {
-        let likely = self.start_of(interpolate(first, self.lowest, self.highest, self.len()));
+        let likely = self.start_of(self.estimate(first));
         let byte = |offset: &isize| self.bytes.get(likely.wrapping_add_signed(*offset)).copied().unwrap_or(0);
 
         PREFETCH_OFFSETS.iter().map(byte).map(usize::from).sum()
@@ -124,12 +110,9 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         (0..COLUMNS).all(|column| row[column].wrapping_sub(self.bases[column]) <= mask(self.widths[column]))
     }
 
-    /// Overwrites a row with one that [fits](PackedRows::fits).
+    /// Overwrites a row with one that [fits](PackedRows::fits), and has the same first column.
     pub(super) fn set(&mut self, index: usize, row: &[u64; COLUMNS]) {
         debug_assert!(self.fits(row), "a field would spill into the next");
-
-        self.lowest = self.lowest.min(row[0]);
-        self.highest = self.highest.max(row[0]);
 
         let start = self.start_of(index);
         self.bytes[start..start + usize::from(self.row_bytes)].fill(0);
@@ -151,9 +134,12 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         self.set_len(self.len() + 1);
         self.bytes.copy_within(later_rows, to);
         self.set(index, row);
+        self.count_in_bucket(row[0], 1);
     }
 
     pub(super) fn remove(&mut self, index: usize) {
+        self.count_in_bucket(self.first_of(index), -1);
+
         let later_rows = self.start_of(index + 1)..self.start_of(self.len());
         let to = self.start_of(index);
 
@@ -169,6 +155,40 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         self.len = u16::try_from(len).expect("a block is split long before");
     }
 
+    /// Returns the likely index of a first column, at most the number of rows.
+    #[inline]
+    fn estimate(&self, first: u64) -> usize {
+        let BucketPosition { bucket, fraction } = self.position_of(first);
+        let start = bucket.checked_sub(1).map_or(0, |before| usize::from(self.bucket_ends[before]));
+        let rows = usize::from(self.bucket_ends[bucket]) - start;
+
+        start + ((rows * usize::from(fraction)) >> u16::BITS)
+    }
+
+    #[inline]
+    fn position_of(&self, first: u64) -> BucketPosition {
+        let offset = first.saturating_sub(self.bases[0]).min(mask(self.widths[0]));
+        let scaled = offset.unbounded_shl(u64::BITS - u32::from(self.widths[0]));
+
+        let bucket = (scaled >> (u64::BITS - BUCKETS.ilog2())) as usize;
+        let fraction = (scaled << BUCKETS.ilog2() >> (u64::BITS - u16::BITS)) as u16;
+        BucketPosition { bucket, fraction }
+    }
+
+    fn count_in_bucket(&mut self, first: u64, change: i16) {
+        let changed = self.position_of(first).bucket;
+
+        // A loop over all buckets compiles to vector instructions without a branch.
+        for (bucket, end) in self.bucket_ends.iter_mut().enumerate() {
+            *end = end.wrapping_add_signed(if bucket >= changed { change } else { 0 });
+        }
+    }
+
+    #[inline]
+    fn first_of(&self, index: usize) -> u64 {
+        self.field(self.start_of(index) * 8, 0)
+    }
+
     #[inline]
     fn start_of(&self, index: usize) -> usize {
         index * usize::from(self.row_bytes)
@@ -180,16 +200,6 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         let offset = (word >> (bit % 8)) as u64 & mask(self.widths[column]);
         self.bases[column].wrapping_add(offset)
     }
-}
-
-/// Returns the likely index of `number` among `len` sorted ones that are spread evenly between the bounds.
-#[inline]
-fn interpolate(number: u64, lowest: u64, highest: u64, len: usize) -> usize {
-    // A division of 64-bit integers takes several times as long on many CPUs, and a guess need not be exact.
-    let to_float = |difference: u64| (difference >> 1) as i64 as f32;
-    let index = to_float(number.saturating_sub(lowest)) / to_float(highest.saturating_sub(lowest)) * len as f32;
-
-    (index as usize).min(len.saturating_sub(1))
 }
 
 #[inline]
