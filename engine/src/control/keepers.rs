@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, Features, Request};
+use memring_messages::{Features, Request};
 use memring_protocol::entry::Body;
 use memring_protocol::key::{KEY_BYTES_MAX, Partition, Token};
-use memring_protocol::limits::{FETCH_PARTITIONS_MAX, FETCH_REPLY_BYTES, LISTED_ENTRIES_MAX};
+use memring_protocol::limits::{FETCH_PARTITIONS_MAX, FETCH_REPLY_BYTES};
 use memring_protocol::message::{DeltaQuery, DeltaRequest, FetchReply, HeldEntries, RecoveryRequest};
 use memring_protocol::ring::{MemberStatus, RingMember};
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{Slot, Stamp};
 use memring_protocol::witness::WitnessedValue;
 use memring_store::{KeeperRanks, Rank, ValueOrigin};
 
@@ -303,8 +303,8 @@ pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool
     let Some(layout) = topology.layout() else { return false };
     let Some(me) = topology.me() else { return false };
 
-    let mut by_replica = LiteMap::<Slot, Vec<(u64, Version)>>::new();
-    for (token, version) in shared.store.spare_copies().take_eviction_notices() {
+    let notices = shared.store.spare_copies().take_eviction_notices();
+    for &(token, version) in &notices {
         // A partition that has moved away can still have items here, but another node is their keeper now.
         let replicas = layout.all_replicas(token.partition());
         if !replicas.contains(&me) {
@@ -312,18 +312,8 @@ pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool
         }
 
         for replica in replicas.into_iter().filter(|slot| *slot != me) {
-            by_replica.entry(replica).or_default().push((token.0, version));
+            queue.push_eviction_notice(replica, token, version);
         }
     }
-
-    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.peers.is_usable(&topology, **slot)) {
-        let Some(peer) = topology.peer(*replica) else { continue };
-        for notices in notices.chunks(LISTED_ENTRIES_MAX) {
-            let query = AntiEntropyQuery::EvictionNotices(notices.to_vec());
-            let request =
-                AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
-            queue.push(peer.address, Request::AntiEntropy(request), notices.len());
-        }
-    }
-    !by_replica.is_empty()
+    !notices.is_empty()
 }

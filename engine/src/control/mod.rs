@@ -387,8 +387,7 @@ impl Control {
         let has_read = popularity::report(&self.shared, &mut self.reports);
 
         let is_pinged = |peer| self.peers.last_ping(peer) == Some(now.mono);
-        let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
-        self.reports.on_tick(now, members, is_pinged, &mut self.calls, effects);
+        self.reports.on_tick(now, &self.shared, is_pinged, &mut self.calls, effects);
         has_evicted || has_read
     }
 

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
-use memring_messages::Request;
 use memring_protocol::key::Token;
-use memring_protocol::popularity::{PopularItems, Popularity};
-use memring_protocol::version::Slot;
+use memring_protocol::popularity::Popularity;
 
 use super::reports::ReportQueue;
 use crate::state::Shared;
 
-/// Queues at most one message for each replica. Returns whether there was anything to report.
+/// Queues the store's reports for the other replicas. Returns whether there were any.
 pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
     let popular = shared.store.replication().take_popular();
     let topology = Arc::clone(&shared.topology());
@@ -26,24 +24,14 @@ pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
         layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency != 1
     };
 
-    let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
+    // A report does not name the key's namespace.
+    let keepers = shared.keepers.by_namespace().iter().copied().max().map_or(usize::MAX, usize::from);
+
     for item in popular.into_iter().filter(is_reported) {
         let (token, _) = item;
-        let replicas = layout.all_replicas(token.partition());
-        for replica in replicas.into_iter().filter(|slot| Some(*slot) != topology.me()) {
-            match reports.iter_mut().find(|(slot, _)| *slot == replica) {
-                Some((_, items)) => items.push(item),
-                None => reports.push((replica, vec![item])),
-            }
-        }
-    }
-
-    for (slot, items) in reports {
-        if let Some(peer) = topology.peer(slot)
-            && shared.peers.is_usable(&topology, slot)
-        {
-            let count = items.len();
-            queue.push(peer.address, Request::Popular(items), count);
+        let replicas = layout.all_replicas(token.partition()).into_iter().enumerate();
+        for (rank, replica) in replicas.filter(|(_, slot)| Some(*slot) != topology.me()) {
+            queue.push_read(replica, item, rank < keepers);
         }
     }
     true
