@@ -193,7 +193,7 @@ bench: bench-production ## bench-production, then the CPU time of single command
 bench-timed: ## the checks that judge time, and so need an idle machine (over an hour; root)
 	scripts/test-all.sh timed
 
-bench-production: ## hit ratio, CPU time, traffic, throughput and latency of clusters with 48 clients, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
+bench-production: ## hit ratio, CPU time, traffic, throughput and latency of clusters with 16 clients a node, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
 	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
 
 bench-regressions: ## the production workloads with the default settings, beside the last release; fails on a regression (OPTIONS="--setups cold")

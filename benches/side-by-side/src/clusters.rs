@@ -146,11 +146,17 @@ struct ClusterSize {
     total_mib: u64,
     /// Applies to the setups that replicate.
     copies: usize,
+    /// The limit for an item.
+    item_mib: usize,
 }
 
 impl ClusterSize {
     /// All servers share one core while they are timed, so one thread is enough.
     fn node_settings(self) -> ServerSettings {
-        ServerSettings { threads: 1, ..ServerSettings::of_cap(self.total_mib / self.nodes as u64) }
+        ServerSettings {
+            threads: 1,
+            item_mib: self.item_mib,
+            ..ServerSettings::of_cap(self.total_mib / self.nodes as u64)
+        }
     }
 }

@@ -32,6 +32,8 @@ pub(crate) enum ServerKind {
 pub(crate) struct ServerSettings {
     /// MiB that it may keep.
     pub(crate) cap_mib: u64,
+    /// The limit for an item.
+    pub(crate) item_mib: usize,
     pub(crate) threads: u32,
     pub(crate) connections_max: u32,
     /// The cores that it may run on, as taskset(1) takes them; nothing for wherever the kernel likes.
@@ -41,7 +43,7 @@ pub(crate) struct ServerSettings {
 impl ServerSettings {
     /// Two threads: as many as the cores that these comparisons are made for.
     pub(crate) fn of_cap(cap_mib: u64) -> Self {
-        Self { cap_mib, threads: 2, connections_max: 1024, cores: None }
+        Self { cap_mib, item_mib: 1, threads: 2, connections_max: 1024, cores: None }
     }
 }
 
@@ -119,12 +121,12 @@ impl Contestant {
 
     /// Returns a server with the extra options `more`. It is not started.
     pub(crate) fn prepare(&self, name: &str, settings: &ServerSettings, more: &str) -> Node {
-        let ServerSettings { cap_mib, threads, connections_max, cores } = settings;
-        let limits = format!("-m {cap_mib} -t {threads} -c {connections_max}");
+        let ServerSettings { cap_mib, item_mib, threads, connections_max, cores } = settings;
+        let limits = format!("-m {cap_mib} -I {item_mib}m -t {threads} -c {connections_max}");
 
         let (mut node, options) = match self.kind {
             ServerKind::Memring => {
-                (Node::memring(&self.binary, name), format!("-l 127.0.0.1 --advertise 127.0.0.1 -I 1m {limits}"))
+                (Node::memring(&self.binary, name), format!("-l 127.0.0.1 --advertise 127.0.0.1 {limits}"))
             }
             ServerKind::Memcached => (Node::memcached(&self.binary, name), limits),
             // Nothing is saved within the first months.

@@ -44,7 +44,7 @@ const CAP_MIB: u64 = 1024;
 
 /// One thread a server, all servers on one core.
 const SETTINGS: ServerSettings =
-    ServerSettings { cap_mib: CAP_MIB, threads: 1, connections_max: 1024, cores: Some(SERVER_CORE) };
+    ServerSettings { cap_mib: CAP_MIB, item_mib: 1, threads: 1, connections_max: 1024, cores: Some(SERVER_CORE) };
 
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster";

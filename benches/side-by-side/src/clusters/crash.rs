@@ -45,7 +45,7 @@ pub(crate) fn run(comparison: &Comparison, recordings: &[Recording]) -> Result<(
         recipes.push(format!("{}: {}; the first {warm_up} requests warm up", workload.name, workload.recipe));
         for &nodes in selection.nodes() {
             let mut rates_of = |setup, total_mib| {
-                let size = ClusterSize { nodes, total_mib, copies: COPIES };
+                let size = ClusterSize { nodes, total_mib, copies: COPIES, item_mib: 1 };
                 let rates = selection.has_setup(setup).then(|| measure(comparison, setup, size, &workload))?;
                 failures += usize::from(rates.is_err());
                 let name = format!("{}, {nodes} nodes, {}", workload.name, setup.title());

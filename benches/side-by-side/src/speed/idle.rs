@@ -50,7 +50,7 @@ pub(crate) fn table(contestants: &[Contestant], only: &str) -> Result<Option<Str
 }
 
 fn bytes_each(contestant: &Contestant) -> Result<f64> {
-    let settings = ServerSettings { cap_mib: CAP_MIB, threads: 1, connections_max: CONNECTIONS_MAX, cores: None };
+    let settings = ServerSettings { threads: 1, connections_max: CONNECTIONS_MAX, ..ServerSettings::of_cap(CAP_MIB) };
     let target = Target::alone(contestant, &settings)?;
     let server = &target.servers()[0];
     let before = settled_bytes(server)?;

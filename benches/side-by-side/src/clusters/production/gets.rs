@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Error, Result};
 
 use super::workload::{
-    CLIENTS, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
+    CLIENTS_PER_NODE, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
 };
 use crate::clusters::Plan;
 
@@ -40,7 +40,7 @@ pub(super) fn parse(name: String, text: &str, plan: Plan) -> Result<Workload> {
         items,
         refill: Operation::Set,
         fits_in_memory: false,
-        clients: CLIENTS,
+        clients: NODES * CLIENTS_PER_NODE,
         rate: STEPS_PER_SECOND,
         warm_up: steps,
         calm,

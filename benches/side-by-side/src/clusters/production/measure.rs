@@ -79,7 +79,8 @@ impl<'a> Run<'a> {
     ) -> Result<Self> {
         let node_mib = if setup.is_memring() { memring_mib } else { workload.node_mib };
         let Workload { nodes, replication, .. } = *workload;
-        let size = ClusterSize { nodes, total_mib: node_mib * nodes as u64, copies: replication.copies };
+        let total_mib = node_mib * nodes as u64;
+        let size = ClusterSize { nodes, total_mib, copies: replication.copies, item_mib: workload.item_mib() };
 
         // Most containers forbid io_uring.
         let options = |node| format!("--io epoll {} {}", replication.options(node), more(node));

@@ -1,6 +1,6 @@
 //! Generates the workloads of applications that get many values of one size at a time, and set those that they miss.
 
-use super::workload::{CLIENTS, Item, Level, Operation, Replication, Request, Step, Workload};
+use super::workload::{CLIENTS_PER_NODE, Item, Level, Operation, Replication, Request, Step, Workload};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -22,10 +22,14 @@ const LOKI: ReadThrough = ReadThrough {
     value_bytes: 256_000,
     get_keys: 4,
     calm_gets: 1_000,
-    clients: CLIENTS,
+    clients: None,
     rate: 100,
     replication: Replication { copies: 2, level: Level::One, has_zones: false },
 };
+
+/// Loki's default size of a chunk.
+const LOKI_CHUNKS: ReadThrough =
+    ReadThrough { name: "loki-chunks", node_mib: 384, value_bytes: 1_500_000, calm_gets: 500, rate: 20, ..LOKI };
 
 const MIMIR: ReadThrough = ReadThrough {
     name: "mimir",
@@ -34,7 +38,7 @@ const MIMIR: ReadThrough = ReadThrough {
     value_bytes: 16_000,
     get_keys: 100,
     calm_gets: 500,
-    clients: CLIENTS,
+    clients: None,
     rate: 50,
     replication: Replication { level: Level::One, ..Replication::DEFAULT },
 };
@@ -46,40 +50,46 @@ pub(super) const WEB: ReadThrough = ReadThrough {
     value_bytes: 1_000,
     get_keys: 20,
     calm_gets: 5_000,
-    clients: CLIENTS,
+    clients: None,
     rate: 500,
     replication: Replication::DEFAULT,
 };
 
 /// Nothing is batched for a lone client, so wake-ups dominate its costs.
-const WEB_ONE_CLIENT: ReadThrough = ReadThrough { name: "web-one-client", clients: 1, calm_gets: 1_500, ..WEB };
+const WEB_ONE_CLIENT: ReadThrough = ReadThrough { name: "web-one-client", clients: Some(1), calm_gets: 1_500, ..WEB };
 
 const ZONES_QUORUM: ReadThrough = ReadThrough {
     name: "zones-quorum",
     nodes: 12,
-    calm_gets: 2_000,
+    calm_gets: 8_000,
     rate: 200,
     replication: Replication { has_zones: true, ..WEB.replication },
     ..WEB
 };
 
+/// Each node is nearly idle, so that few requests share a message.
+const ZONES_LIGHT_LOAD: ReadThrough =
+    ReadThrough { name: "zones-light-load", clients: Some(48), calm_gets: 2_000, ..ZONES_QUORUM };
+
 const ZONES_ONE: ReadThrough = ReadThrough {
     name: "zones-one",
     nodes: 12,
     node_mib: 16,
-    calm_gets: 500,
+    calm_gets: 2_000,
     rate: 30,
     replication: Replication { has_zones: true, ..MIMIR.replication },
     ..MIMIR
 };
 
-pub(super) const ALL: [ReadThrough; 7] = [
+pub(super) const ALL: [ReadThrough; 9] = [
     WEB,
     WEB_ONE_CLIENT,
     MIMIR,
     LOKI,
-    ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, ..LOKI },
+    ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, calm_gets: 2_000, ..LOKI },
+    LOKI_CHUNKS,
     ZONES_QUORUM,
+    ZONES_LIGHT_LOAD,
     ZONES_ONE,
 ];
 
@@ -89,7 +99,8 @@ pub(super) struct ReadThrough {
     pub(super) get_keys: usize,
     /// With [`Plan::FULL`].
     calm_gets: usize,
-    clients: usize,
+    /// `None` gives each node the usual number.
+    clients: Option<usize>,
     rate: u32,
     nodes: usize,
     node_mib: u64,
@@ -122,7 +133,7 @@ impl ReadThrough {
             items: (0..OVERSUBSCRIPTION * capacity).map(item).collect(),
             refill: Operation::Set,
             fits_in_memory: false,
-            clients,
+            clients: clients.unwrap_or(nodes * CLIENTS_PER_NODE),
             rate,
             warm_up,
             calm: draw(calm_gets * get_keys * plan.calm / Plan::FULL.calm),

@@ -41,6 +41,9 @@ fn take_turns(runs: &mut [Run], workload: &Workload, rounds: usize) -> Result<()
     let connect = |run: &Run| Load::connect(&run.cluster, workload).map_err(failure_of(run.setup));
     let mut loads: Vec<Load> = runs.iter().map(connect).collect::<Result<_>>()?;
 
+    // Accepting the connections is no part of the first turn.
+    pause(SETTLE_TIME);
+
     for round in 0..rounds {
         let steps = part(&workload.calm, round, rounds);
         let (paced, unpaced) = steps.split_at(paced_steps(steps.len(), workload.rate));

@@ -7,7 +7,7 @@ use std::io::{Error, Result};
 use std::ops::RangeInclusive;
 
 use super::workload::{
-    CLIENTS, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
+    CLIENTS_PER_NODE, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
 };
 use crate::clusters::Plan;
 use crate::random::seeded;
@@ -116,7 +116,7 @@ impl Shape {
             items,
             refill,
             fits_in_memory: false,
-            clients: CLIENTS,
+            clients: NODES * CLIENTS_PER_NODE,
             rate: STEPS_PER_SECOND,
             warm_up,
             calm,

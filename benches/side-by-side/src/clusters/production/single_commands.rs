@@ -1,6 +1,6 @@
 //! Generates workloads in which each request is one get or one set. All items fit into memory.
 
-use super::workload::{CLIENTS, Item, Level, NODES, Operation, Replication, Request, Step, Workload};
+use super::workload::{CLIENTS_PER_NODE, Item, Level, NODES, Operation, Replication, Request, Step, Workload};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -39,7 +39,7 @@ pub(super) const ALL: [SingleCommands; 6] = [
     SingleCommands { name: "mixed-quorum", sets_percent: 10, ..GETS },
     SingleCommands { name: "mixed-one", sets_percent: 10, replication: AT_ONE, ..GETS },
     SingleCommands { name: "sets-quorum", sets_percent: 100, ..GETS },
-    SingleCommands { name: "zones-gets", nodes: 12, replication: IN_ZONES, calm_commands: 15_000, rate: 2_000, ..GETS },
+    SingleCommands { name: "zones-gets", nodes: 12, replication: IN_ZONES, rate: 2_000, ..GETS },
 ];
 
 #[derive(Clone, Copy)]
@@ -71,7 +71,7 @@ impl SingleCommands {
             items: (0..KEYS).map(item).collect(),
             refill: Operation::Set,
             fits_in_memory: true,
-            clients: CLIENTS,
+            clients: nodes * CLIENTS_PER_NODE,
             rate,
             warm_up,
             calm: self.commands().take(calm_commands * plan.calm / Plan::FULL.calm).collect(),

@@ -7,13 +7,13 @@ use crate::requests::{self, Value};
 /// The size of the clusters for shapes and traces.
 pub(super) const NODES: usize = 3;
 
-/// Enough clients to keep a cluster busy. They divide evenly among three, six or twelve nodes.
-pub(super) const CLIENTS: usize = 48;
+/// Enough clients to keep a node busy. With fewer, its requests would share fewer messages and wake-ups.
+pub(super) const CLIENTS_PER_NODE: usize = 16;
 
 /// A smaller node spends too much of its memory on tables of a fixed size.
 pub(super) const NODE_MIB_MIN: u64 = 16;
 
-/// The servers run with this limit for an item.
+/// The limit for a value of a shape or a trace.
 pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// Every item pays the memory for a time to live. None expires, or hits would depend on the machine's speed.
@@ -88,6 +88,12 @@ pub(super) enum Operation {
 }
 
 impl Workload {
+    /// The least limit for an item that admits all values with their keys.
+    pub(super) fn item_mib(&self) -> usize {
+        let longest = self.items.iter().map(|item| item.key.len() + item.value_bytes).max();
+        longest.unwrap_or(0) / (1 << 20) + 1
+    }
+
     pub(super) fn has_meta_commands(&self) -> bool {
         self.calm.iter().flatten().any(|request| request.operation == Operation::Incr)
     }
