@@ -120,6 +120,11 @@ impl World {
         assert_eq!(promised.is_err(), matches!(applied, ApplyOutcome::Fenced(_)), "key {key}: {applied:?}");
         let refused = (i64::from(applied == ApplyOutcome::TooLarge), i64::from(applied == ApplyOutcome::OutOfMemory));
         assert_eq!((flow.too_large, flow.out_of_memory), refused, "refusals counted, key {key}: {applied:?}");
+
+        // Another replica's entry shows that its term has begun, even if it is not stored.
+        if end == End::Dropped {
+            let _ = self.model.promise(partition_of(key), entry.version.ballot);
+        }
         self.settle(key, before, &entry, end, amends, flow);
     }
 
