@@ -6,6 +6,7 @@ use crate::{Eviction, NamespaceConfig, Store};
 const MEMORY: usize = 4 << 20;
 const VALUE_BYTES: usize = 2000;
 const ITEMS: usize = MEMORY / VALUE_BYTES;
+const POPULAR_PAGES: usize = ITEMS * 3 / 4;
 const SESSIONS: usize = 50;
 
 /// Reads a key, and stores it after a miss, as Laravel does with a session. Returns whether it was a hit.
@@ -21,9 +22,11 @@ fn read_through(store: &Store, name: &str) -> bool {
 fn sessions_kept(store: &Store) -> usize {
     let visit = || (0..SESSIONS).filter(|number| read_through(store, &format!("session:{number}"))).count();
 
-    for page in 0..2 * ITEMS {
-        for distance in [0, 40, 50, 60] {
-            read_through(store, &format!("page:{}", page.saturating_sub(distance)));
+    // The pages are read at any age. If only new ones were, `adaptive` would keep new items longer.
+    for step in 0..8 * ITEMS {
+        read_through(store, &format!("page:{}", step % POPULAR_PAGES));
+        if step % 8 == 0 {
+            read_through(store, &format!("page:once-{step}"));
         }
     }
 
