@@ -289,8 +289,9 @@ mod tests {
         let gat = Mutation::GetAndTouch(Expiry::NEVER);
 
         assert!(fits(10_000, vec![append.clone(); 100]));
-        assert!(fits(500_000, vec![gat.clone(); 100]));
+        assert!(fits(BATCHED_VALUE_BYTES_MAX, vec![gat.clone(); 100]));
+        assert!(!fits(BATCHED_VALUE_BYTES_MAX + 1, vec![gat.clone(); 2]));
         assert!(!fits(100_000, vec![append.clone(); 100]));
-        assert!(!fits(300_000, vec![gat.clone(), append, gat]));
+        assert!(!fits(60_000, [gat, append].into_iter().cycle().take(20).collect()));
     }
 }
