@@ -153,7 +153,8 @@ run_part_with_binary() {
       ;;
     recent-chunks)
       step "memcached and PyYAML" scripts/install-tools.sh memcached charts
-      step "recent chunks beside memcached" .tools/charts/venv/bin/python -uB tests/recent_chunks "$MEMRING_BIN" .tools/bin/memcached
+      PATH=$PWD/.tools/charts/venv/bin:$PATH step "recent chunks beside memcached" \
+        python3 -uB tests/recent_chunks "$MEMRING_BIN" .tools/bin/memcached
       ;;
     shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
     planned) step "planned operations with the chart's values" scripts/planned.sh ;;
