@@ -184,6 +184,7 @@ impl Model {
         }
         if !Self::fits(key, entry) {
             self.current.remove(key);
+            let _ = self.promise(key.partition(), entry.version.ballot);
             return ApplyOutcome::TooLarge;
         }
         self.put(key, entry);
