@@ -151,7 +151,7 @@ impl BatchBuilder<'_, '_> {
             && value_len <= BATCHED_VALUE_BYTES_MAX
             && self.value_bytes + value_len <= VALUE_BYTES_MAX;
 
-        let wants_value = wants_value(operation, &mutation);
+        let wants_value = returns_value(operation, &mutation);
         let transfers_needlessly = self.wants_value.zip(wants_value).is_some_and(|(earlier, own)| earlier != own)
             || (wants_value == Some(true) && self.local_value_len() > self.returned_bytes_max(operation));
 
@@ -226,7 +226,7 @@ fn mutation_of(operation: &KeyOperation) -> Option<Mutation> {
 }
 
 /// Returns whether a command needs the value of the item that it finds, or `None` if its outcome has no item.
-fn wants_value(operation: &KeyOperation, mutation: &Mutation) -> Option<bool> {
+fn returns_value(operation: &KeyOperation, mutation: &Mutation) -> Option<bool> {
     match operation {
         KeyOperation::Get { .. } | KeyOperation::MetaRead { .. } => Some(true),
         KeyOperation::GetAndTouch { wants_value, .. } => Some(*wants_value),
