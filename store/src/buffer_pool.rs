@@ -159,15 +159,26 @@ fn exact_buffer(bytes: usize) -> Option<Vec<u8>> {
 
 fn reuse_or_allocate(bytes: usize) -> Option<Vec<u8>> {
     if !is_pooled(bytes) {
+        free_large_spares(bytes);
         return allocate(bytes);
     }
 
     let capacity = bytes.next_multiple_of(PAGE_BYTES);
     with_pool(capacity, |pool| pool.take(capacity)).flatten().or_else(|| {
-        // Otherwise a pool fills with buffers of megabytes that are too small for the next value.
-        drop(with_pool(capacity, |pool| pool.take_large_below(capacity)));
+        free_large_spares(capacity);
         allocate(capacity)
     })
+}
+
+/// Frees large spare buffers that are too small for an allocation, until they make up for most of it. A pool would
+/// otherwise fill with them.
+fn free_large_spares(bytes: usize) {
+    let mut freed_bytes = 0;
+    while freed_bytes + LARGE_SPARE_BYTES < bytes
+        && let Some(spare) = with_pool(bytes, |pool| pool.take_large_below(bytes)).flatten()
+    {
+        freed_bytes += spare.capacity();
+    }
 }
 
 fn allocate(bytes: usize) -> Option<Vec<u8>> {
