@@ -235,12 +235,14 @@ impl Policy {
     /// Records a use, and returns the item's new frequency. It never falls.
     #[inline(always)]
     pub(crate) fn on_use(&mut self, item_use: ItemUse) -> u8 {
-        self.count_demand(item_use);
+        if self.mode == Mode::Frequency {
+            self.count_demand(item_use);
+            return self.frequency_after_use(item_use);
+        }
 
         let earned = self.frequency_after_use(item_use);
-        let is_in_vain = self.mode == Mode::Recency
-            && earned > item_use.frequency
-            && self.first_reads.is_last_use(item_use.kind == UseKind::FirstRead);
+        let is_in_vain =
+            earned > item_use.frequency && self.first_reads.is_last_use(item_use.kind == UseKind::FirstRead);
         if is_in_vain { item_use.frequency } else { earned }
     }
 

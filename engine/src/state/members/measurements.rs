@@ -116,7 +116,9 @@ impl Measurements {
     /// Adds a replicated write to the member's lag.
     #[inline]
     pub(crate) fn add_lag(&self, slot: Slot, write_bytes: u32) {
-        let (stats, lag) = (self.of(slot), Lag::of_write(write_bytes as usize));
+        let stats = self.of(slot);
+        let lag = Lag::of_write(write_bytes as usize);
+
         add(&stats.unacknowledged_bytes, lag.bytes as u64);
         if lag.long_bytes > 0 {
             add(&stats.unacknowledged_long_bytes, lag.long_bytes as u64);
@@ -126,7 +128,9 @@ impl Measurements {
     /// Removes a write from the member's lag, because it is acknowledged or lost.
     #[inline]
     pub(crate) fn remove_lag(&self, slot: Slot, write_bytes: u32) {
-        let (stats, lag) = (self.of(slot), Lag::of_write(write_bytes as usize));
+        let stats = self.of(slot);
+        let lag = Lag::of_write(write_bytes as usize);
+
         subtract(&stats.unacknowledged_bytes, lag.bytes as u64);
         if lag.long_bytes > 0 {
             subtract(&stats.unacknowledged_long_bytes, lag.long_bytes as u64);

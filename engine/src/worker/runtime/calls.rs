@@ -138,6 +138,7 @@ impl Calls {
 
     /// Removes the call that this reply answers, if the reply comes from the peer that was called. `reply` is
     /// `None` for an acknowledgement.
+    #[inline(always)]
     pub(crate) fn answered(
         &mut self,
         now: Mono,
@@ -165,11 +166,15 @@ impl Calls {
             }
         }
 
-        self.drop_answered();
+        // If this call was not the first, that one is still open.
+        if self.deadlines.pop_front_if(|first| first.id == id).is_some() {
+            self.drop_answered();
+        }
         Some(open.call)
     }
 
     /// Returns the call with this id if it is still open. A later call with the same slab index has another id.
+    #[inline]
     fn find_mut(&mut self, id: RequestId) -> Option<&mut OpenCall> {
         if !self.is_own_id(id) {
             return None;
