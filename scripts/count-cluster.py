@@ -7,8 +7,8 @@ It prints a line for each case, and exits with 1 if a count is above its limit. 
 flight at a time. Requests count in the worker threads of all nodes.
 
 On a busy machine, nodes under callgrind suspect each other, hedge reads and repair copies. That only adds to a count, so the least
-of several rounds counts, and a case that is above its limit gets more rounds. A round also takes longer there, so the allocations
-of idle nodes in that time are subtracted.
+of several rounds counts, and a case that is above its limit gets more rounds. A round also takes longer there, so what idle
+nodes cost in that time is subtracted.
 """
 
 import itertools
@@ -115,7 +115,7 @@ def cases(callgrind: Callgrind, nodes: list[Node], held: list[bytes], missing: l
     idle = least_counts(nodes, idle_workers, LIMITS["idle second of the workers"])
 
     def counter(requests: Requests) -> Callable[[], Counts]:
-        return lambda: callgrind.count_beyond_idle(requests.send, idle.allocations).divided_by(requests.count)
+        return lambda: callgrind.count_beyond_idle(requests.send, idle).divided_by(requests.count)
 
     replicas, non_replica = nodes[:-1], nodes[-1:]
     single_gets = [gets([key], []) for key in held]

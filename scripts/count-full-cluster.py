@@ -11,7 +11,8 @@ It prints a line for each kind: its name, the instructions of one request, and t
     forward       the first get of such a value, through a node that does not keep it
 
 Instructions are those of the worker threads under callgrind, copies included. Page faults are those of the whole processes, in a
-second cluster without callgrind. Timers can only add to both, so the least of several rounds counts.
+second cluster without callgrind. Timers can only add to both, so the least of several rounds counts, and what idle workers
+cost during a round is subtracted.
 """
 
 import functools
@@ -34,6 +35,7 @@ ROUNDS = 3
 PIPELINE = 10
 ATTEMPTS_MAX = 60
 RETRY_SECONDS = 0.5
+IDLE_SECONDS = 0.5
 
 # The memory of a node. Callgrind is slow, so it gets few items.
 CALLGRIND_MIB = 6
@@ -161,7 +163,8 @@ def count_page_faults(nodes: list[Node], rounds: Sequence[Round]) -> list[int]:
 
 
 def count_instructions(counter: callgrind.Callgrind, rounds: Sequence[Round]) -> list[float]:
-    return [counts.instructions for counts in counter.count(rounds)]
+    idle = min((counter.count_idle(IDLE_SECONDS, all_threads=False) for _ in rounds), key=lambda counts: counts.instructions)
+    return [counter.count_beyond_idle(send, idle).instructions for send in rounds]
 
 
 def main(binary: str) -> None:

@@ -5,7 +5,7 @@ import re
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -41,18 +41,15 @@ class Callgrind:
         self._folder = folder
         self._is_instrumented = False
 
-    def count(self, rounds: Sequence[Round]) -> list[Counts]:
-        """Runs the rounds, and returns what each has cost the worker threads."""
-        self._reset()
-        return [self._count_round(send) for send in rounds]
-
-    def count_beyond_idle(self, send: Round, idle_allocations: float) -> Counts:
-        """Counts one round, without the allocations that the workers make in each second anyway."""
+    def count_beyond_idle(self, send: Round, idle: Counts) -> Counts:
+        """Counts one round, without what the workers' timers cost meanwhile. `idle` is their cost in one second."""
         self._reset()
         start = time.monotonic()
-        counts = self._count_round(send)
+        send()
+        counts = self._count_workers()
+        seconds = time.monotonic() - start
 
-        return Counts(counts.instructions, counts.allocations - idle_allocations * (time.monotonic() - start))
+        return Counts(counts.instructions - idle.instructions * seconds, counts.allocations - idle.allocations * seconds)
 
     def count_idle(self, seconds: float, *, all_threads: bool) -> Counts:
         """Waits, and returns what one second has cost the workers, or all threads."""
@@ -72,10 +69,6 @@ class Callgrind:
             self._is_instrumented = True
 
         self._command("zero")
-
-    def _count_round(self, send: Round) -> Counts:
-        send()
-        return self._count_workers()
 
     def _count_workers(self) -> Counts:
         # A worker is recognised by its clients, and a round may have left a node out.
