@@ -72,20 +72,67 @@ struct LoadGuard<'a> {
     result: watch::Sender<Option<Loaded>>,
 }
 
+/// What a task does about a key that it has missed.
+enum Turn<'a> {
+    /// It is the first one in this process, and handles the key for all.
+    Load(LoadGuard<'a>),
+    Wait(watch::Receiver<Option<Loaded>>),
+}
+
+/// Either the value, or what this task needs in order to load it.
+enum Lookup<T, Next> {
+    Found(T),
+    Missing(Next),
+}
+
 impl Loads {
-    /// The first task gets a guard and loads the key. The others get a receiver for its result.
-    fn enter(&self, key: &Bytes) -> Result<LoadGuard<'_>, watch::Receiver<Option<Loaded>>> {
+    fn enter(&self, key: &Bytes) -> Turn<'_> {
         let mut loads = self.0.lock();
         if let Some(result) = loads.get(key) {
-            return Err(result.clone());
+            return Turn::Wait(result.clone());
         }
+
         let (result, waiting) = watch::channel(None);
         loads.insert(key.clone(), waiting);
-        Ok(LoadGuard { loads: self, key: key.clone(), result })
+        Turn::Load(LoadGuard { loads: self, key: key.clone(), result })
+    }
+
+    /// Returns the value that another task of this process publishes, or makes this the task that handles the key.
+    async fn join_or_lead<T>(&self, key: &Bytes, read: &impl Fn(&Bytes) -> Option<T>) -> Lookup<T, LoadGuard<'_>> {
+        let mut has_waited = false;
+        loop {
+            let mut result = match self.enter(key) {
+                Turn::Load(guard) => return Lookup::Missing(guard),
+                Turn::Wait(result) => result,
+            };
+
+            // The wait fails if the loading task has failed or was dropped. A value whose key was written during its load
+            // is acceptable only if that load began after this call. The first load that this call waits for may have
+            // begun earlier, but any later one has not.
+            if let Ok(loaded) = result.wait_for(Option::is_some).await
+                && let Some(loaded) = loaded.as_ref().filter(|loaded| loaded.is_current || has_waited)
+                && let Some(value) = read(&loaded.value)
+            {
+                return Lookup::Found(value);
+            }
+            has_waited = true;
+        }
     }
 }
 
 impl LoadGuard<'_> {
+    /// Ends a load. `encoded` is `None` if the loader has failed, or if its value cannot be encoded.
+    async fn store_and_publish(&self, lease: Option<Lease>, encoded: Option<Bytes>, loading: Loading) {
+        let ttl = loading.ttl.saturating_add(loading.stale).max(SECOND);
+
+        match (lease, encoded) {
+            (Some(lease), Some(value)) => self.publish(&value, lease.store(&value, ttl).await),
+            (None, Some(value)) => self.publish(&value, true),
+            (Some(lease), None) => lease.fail().await,
+            (None, None) => {}
+        }
+    }
+
     /// Sends the value to the waiting tasks. Later callers read it from the cache.
     fn publish(&self, value: &Bytes, is_current: bool) {
         self.unregister();
@@ -151,65 +198,64 @@ impl Client {
         load: impl AsyncFnOnce() -> Result<(T, Option<Bytes>), E>,
     ) -> Result<T, E> {
         let key = Bytes::copy_from_slice(key);
-        let mut has_waited = false;
-        // Step 1: become the task that handles this key in this process, or return the value that such a task
-        // publishes.
-        let guard = loop {
-            match self.shared.loads.enter(&key) {
-                Ok(guard) => break guard,
-                Err(mut result) => {
-                    // The wait fails if the loading task has failed or was dropped. A value whose key was written
-                    // during its load is acceptable only if that load began after this call. The first load that this
-                    // call waits for may have begun earlier, but any later one has not.
-                    if let Ok(loaded) = result.wait_for(Option::is_some).await
-                        && let Some(loaded) = loaded.as_ref().filter(|loaded| loaded.is_current || has_waited)
-                        && let Some(value) = read(&loaded.value)
-                    {
-                        return Ok(value);
-                    }
-                    has_waited = true;
-                }
-            }
+        let guard = match self.shared.loads.join_or_lead(&key, &read).await {
+            Lookup::Found(value) => return Ok(value),
+            Lookup::Missing(guard) => guard,
         };
-        let deadline = Instant::now() + loading.timeout;
-        let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
-        // Step 2: read the key until it has a value, this client wins the lease, or the wait for another client times
-        // out. If the read fails, there is no lease and nothing is stored, because a delete during the load would go
-        // unnoticed.
-        let mut lease = loop {
-            let Ok(lease) = Lease::acquire(self, &key, seconds(loading.timeout), renew_s).await else { break None };
-            match &lease.found {
-                Leased { won: false, value: Some(value), .. } => {
-                    if let Some(read) = read(value) {
-                        guard.publish(value, true);
-                        return Ok(read);
-                    }
-                    // The value cannot be decoded. One of its readers deletes it, and one of them loads a new one.
-                    if Instant::now() >= deadline || lease.delete_value().await.is_err() {
-                        break Some(lease);
-                    }
-                }
-                Leased { won: false, value: None, .. } if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-                _ => break Some(lease),
-            }
+
+        let mut lease = match self.read_or_lease(&guard, loading, &read).await {
+            Lookup::Found(value) => return Ok(value),
+            Lookup::Missing(lease) => lease,
         };
-        // Step 3: give the waiting tasks the old value, if there is one. Then load, store and publish the new one.
+
         if let Some(lease) = &mut lease {
+            // The waiting tasks get the old value meanwhile.
             if let Some(old) = lease.found.value.as_ref().filter(|old| read(old).is_some()) {
                 guard.publish(old, true);
             }
             lease.keep_alive();
         }
+
         let result = load().await;
-        let stored = result.as_ref().ok().and_then(|(_, stored)| stored.clone());
-        let ttl = loading.ttl.saturating_add(loading.stale).max(SECOND);
-        match (lease, stored) {
-            (Some(lease), Some(stored)) => guard.publish(&stored, lease.store(&stored, ttl).await),
-            (None, Some(stored)) => guard.publish(&stored, true),
-            (Some(lease), None) => lease.fail().await,
-            (None, None) => {}
-        }
+        let encoded = result.as_ref().ok().and_then(|(_, encoded)| encoded.clone());
+        guard.store_and_publish(lease, encoded, loading).await;
+
         result.map(|(value, _)| value)
+    }
+
+    /// Reads the key until it has a value, this client wins the lease, or the wait for another client times out.
+    ///
+    /// If a read fails, there is no lease. Nothing is stored then, because a delete during the load would go unnoticed.
+    async fn read_or_lease<T>(
+        &self,
+        guard: &LoadGuard<'_>,
+        loading: Loading,
+        read: &impl Fn(&Bytes) -> Option<T>,
+    ) -> Lookup<T, Option<Lease>> {
+        let deadline = Instant::now() + loading.timeout;
+        let renew_s = (loading.stale > Duration::ZERO).then(|| seconds(loading.stale));
+
+        loop {
+            let Ok(lease) = Lease::acquire(self, &guard.key, seconds(loading.timeout), renew_s).await else {
+                return Lookup::Missing(None);
+            };
+
+            match &lease.found {
+                Leased { won: false, value: Some(value), .. } => {
+                    if let Some(decoded) = read(value) {
+                        guard.publish(value, true);
+                        return Lookup::Found(decoded);
+                    }
+
+                    // The value cannot be decoded. One of its readers deletes it, and one of them loads a new one.
+                    if Instant::now() >= deadline || lease.delete_value().await.is_err() {
+                        return Lookup::Missing(Some(lease));
+                    }
+                }
+                Leased { won: false, value: None, .. } if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                _ => return Lookup::Missing(Some(lease)),
+            }
+        }
     }
 }
 
@@ -220,13 +266,13 @@ mod tests {
     #[test]
     fn a_task_that_renews_a_value_does_not_end_the_lead_of_the_next_one() {
         let (loads, key) = (Loads::default(), Bytes::from_static(b"k"));
-        let first = loads.enter(&key).expect("nobody leads");
-        assert!(loads.enter(&key).is_err());
+        let Turn::Load(first) = loads.enter(&key) else { panic!("nobody leads") };
+        assert!(matches!(loads.enter(&key), Turn::Wait(_)));
         first.publish(&Bytes::from_static(b"old"), true);
-        let second = loads.enter(&key).expect("the first one has finished");
+        let Turn::Load(second) = loads.enter(&key) else { panic!("the first one has finished") };
         first.publish(&Bytes::from_static(b"new"), true);
         drop(first);
-        assert!(loads.enter(&key).is_err(), "the second one leads still");
+        assert!(matches!(loads.enter(&key), Turn::Wait(_)), "the second one leads still");
         drop(second);
         assert!(loads.0.lock().is_empty());
     }
