@@ -7,7 +7,7 @@ use memring_protocol::estimate::{OWN_SIZE, SIZES, Sample};
 use memring_protocol::key::Token;
 use memring_store::policy::{ONE_COPY, UseKind};
 
-use super::miniature::Place;
+use super::queue::Place;
 
 /// The position of a key in the table.
 pub(super) type KeyId = u16;

@@ -4,114 +4,24 @@
 
 use memring_protocol::estimate::SIZE_FACTORS;
 use memring_store::policy::{
-    Destination, Eviction, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
+    Destination, Eviction, FREQUENCY_MAX, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
     SMALL_QUEUE_DIVISOR, UseKind,
 };
 
-use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
+use super::keys::{KeyId, KeyTable, TrackedKey};
 use super::model::CacheModel;
+use super::queue::{Place, Queue};
 
 /// The memory divided by this is [fresh](QueuePosition::fresh_len): eight of the store's 1,024 segments.
 const FRESH_DIVISOR: u64 = 128;
 
-/// A queue's clock ticks this often while the queue is filled once. Eight bits then tell the age of its keys.
-const TICKS_PER_QUEUE: u64 = 32;
-
 /// Evictions are counted in copies, without this many bits of their fraction, so that the count wraps rarely.
 const EVICTION_SHIFT: u32 = 8;
-
-/// The state of a key in one miniature.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Place {
-    state: u8,
-    /// The clock of its queue when it entered.
-    tick: u8,
-    /// Its neighbours. The ghost queue has no links, and keeps [`Place::evicted_at`] in these two.
-    older: KeyId,
-    newer: KeyId,
-}
-
-impl Place {
-    pub(super) const ABSENT: Self = Self { state: Self::NOWHERE, tick: 0, older: NONE, newer: NONE };
-
-    // A place has six bytes, so that more keys fit. The two low bits of `state` are a frequency or the flags of a
-    // ghost, and the others say where the key is.
-    const LOW_BITS: u8 = 0b11;
-    const SMALL: u8 = 0 << 2;
-    const MAIN: u8 = 1 << 2;
-    const LIGHT: u8 = 2 << 2;
-    const GHOST: u8 = 3 << 2;
-    const NOWHERE: u8 = 4 << 2;
-    const WAS_IN_MAIN: u8 = 0b01;
-    const WAS_MISSED: u8 = 0b10;
-
-    fn resident(destination: Destination, tick: u8, older: KeyId) -> Self {
-        let queue = match destination.queue {
-            QueueKind::Small => Self::SMALL,
-            QueueKind::Main => Self::MAIN,
-            QueueKind::Light => Self::LIGHT,
-        };
-        Self { state: queue | destination.frequency, tick, older, newer: NONE }
-    }
-
-    fn evicted(from: QueueKind, evicted_at: u32) -> Self {
-        let flags = if from == QueueKind::Main { Self::WAS_IN_MAIN } else { 0 };
-        let older = (evicted_at >> KeyId::BITS) as KeyId;
-        Self { state: Self::GHOST | flags, tick: 0, older, newer: evicted_at as KeyId }
-    }
-
-    pub(super) fn is_queued(&self) -> bool {
-        self.state != Self::NOWHERE
-    }
-
-    pub(super) fn is_resident(&self) -> bool {
-        self.state < Self::GHOST
-    }
-
-    fn queue(&self) -> Option<QueueKind> {
-        match self.state & !Self::LOW_BITS {
-            Self::SMALL => Some(QueueKind::Small),
-            Self::MAIN => Some(QueueKind::Main),
-            Self::LIGHT => Some(QueueKind::Light),
-            _ => None,
-        }
-    }
-
-    fn frequency(&self) -> u8 {
-        self.state & Self::LOW_BITS
-    }
-
-    fn ghost(&self) -> Option<Ghost> {
-        let was_in_main = self.state & Self::WAS_IN_MAIN != 0;
-        let was_missed = self.state & Self::WAS_MISSED != 0;
-        (self.state & !Self::LOW_BITS == Self::GHOST).then_some(Ghost { was_in_main, was_missed })
-    }
-
-    /// The miniature's count of evictions when this key entered the ghost queue.
-    fn evicted_at(&self) -> u32 {
-        u32::from(self.older) << KeyId::BITS | u32::from(self.newer)
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-struct List {
-    oldest: KeyId,
-    newest: KeyId,
-    /// The costs of its keys.
-    weight: u64,
-    tick: u8,
-    /// The costs that have entered since the last tick.
-    since_tick: u64,
-}
-
-impl List {
-    const EMPTY: Self = Self { oldest: NONE, newest: NONE, weight: 0, tick: 0, since_tick: 0 };
-}
 
 #[derive(Clone, Debug)]
 struct Pool {
     /// By [`QueueKind`].
-    lists: [List; 3],
+    queues: [Queue; 3],
     policy: Policy,
     /// The number of keys in the small and the main queue.
     keys: usize,
@@ -120,12 +30,18 @@ struct Pool {
 }
 
 impl Pool {
-    fn new(eviction: Eviction) -> Self {
-        Self { lists: [List::EMPTY; 3], policy: Policy::new(eviction), keys: 0, min_bytes: 0, max_bytes: u64::MAX }
+    fn new(size: usize, eviction: Eviction) -> Self {
+        Self {
+            queues: [Queue::new(size); 3],
+            policy: Policy::new(eviction),
+            keys: 0,
+            min_bytes: 0,
+            max_bytes: u64::MAX,
+        }
     }
 
     fn bytes(&self) -> u64 {
-        self.lists.iter().map(|list| list.weight).sum()
+        self.queues.iter().map(|queue| queue.weight).sum()
     }
 
     /// The pool with the highest rank is evicted from first.
@@ -154,7 +70,8 @@ impl Miniature {
     pub(super) fn new(size: usize, model: &CacheModel) -> Self {
         let pool_by_namespace = model.pools();
         let last_pool = pool_by_namespace.iter().copied().max().unwrap_or(0);
-        let pools = model.namespaces[..=last_pool].iter().map(|namespace| Pool::new(namespace.eviction)).collect();
+        let pools =
+            model.namespaces[..=last_pool].iter().map(|namespace| Pool::new(size, namespace.eviction)).collect();
 
         Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, pool_by_namespace, has_excess: false, evictions: 0 }
     }
@@ -213,25 +130,22 @@ impl Miniature {
 
         let pool = self.pool_of(&keys[id]);
         let pool = &mut self.pools[pool];
-        let list = &pool.lists[queue as usize];
-        let ticks = u64::from(list.tick.wrapping_sub(place.tick));
-        let ticks_of_oldest = u64::from(list.tick.wrapping_sub(keys[list.oldest].places[self.size].tick));
         let position = QueuePosition {
-            age: (list.weight * ticks / ticks_of_oldest.max(ticks).max(1)) as usize,
-            len: list.weight as usize,
+            age: pool.queues[queue as usize].age_of(keys, place) as usize,
+            len: pool.queues[queue as usize].weight as usize,
             fresh_len: (queue == QueueKind::Small).then_some((self.capacity_bytes / FRESH_DIVISOR) as usize),
         };
 
         let item_use = ItemUse { queue, frequency: place.frequency(), position, kind };
         pool.policy.count_demand(item_use);
         let frequency = pool.policy.frequency_after_use(item_use);
-        keys[id].places[self.size].state += frequency - place.frequency();
+        keys[id].places[self.size].set_frequency(frequency);
     }
 
     /// Records a read that neither this cache nor the real one has found.
     pub(super) fn on_miss(&mut self, key: &mut TrackedKey) {
         if key.places[self.size].ghost().is_some_and(|ghost| !ghost.was_missed) && self.knows(key) {
-            key.places[self.size].state |= Place::WAS_MISSED;
+            key.places[self.size].set_missed();
             let pool = self.pool_of(key);
             self.pools[pool].policy.on_miss_of_evicted();
         }
@@ -242,13 +156,10 @@ impl Miniature {
     pub(super) fn remove(&mut self, keys: &mut KeyTable, id: KeyId) {
         let place = std::mem::replace(&mut keys[id].places[self.size], Place::ABSENT);
         let Some(queue) = place.queue() else { return };
-        let Place { older, newer, .. } = place;
 
-        let (size, pool) = (self.size, self.pool_of(&keys[id]));
+        let pool = self.pool_of(&keys[id]);
         self.account(pool, queue, -(keys[id].cost() as i64), -i64::from(keys[id].copies));
-        let list = self.list(pool, queue);
-        *(if older == NONE { &mut list.oldest } else { &mut keys[older].places[size].newer }) = newer;
-        *(if newer == NONE { &mut list.newest } else { &mut keys[newer].places[size].older }) = older;
+        self.queue_mut(pool, queue).unlink(keys, place);
     }
 
     /// Evicts until the items fit.
@@ -276,13 +187,13 @@ impl Miniature {
 
     /// Reinserts, promotes or evicts the oldest key of one of a pool's queues.
     fn step(&mut self, keys: &mut KeyTable, pool: usize) {
-        let [small, main, light] = self.pools[pool].lists.map(|list| list.weight as usize);
+        let [small, main, light] = self.pools[pool].queues.map(|queue| queue.weight as usize);
         let capacity = if self.pools.len() == 1 { self.capacity_bytes as usize } else { small + main + light };
         let sizes = QueueSizes { small, main, light, capacity };
 
-        let Pool { lists, policy, .. } = &mut self.pools[pool];
+        let Pool { queues, policy, .. } = &mut self.pools[pool];
         let queue = policy.next_queue(sizes);
-        let id = lists[queue as usize].oldest;
+        let id = queues[queue as usize].oldest();
         let key = &keys[id];
         policy.on_advance(queue, key.cost() as usize, sizes);
 
@@ -301,30 +212,21 @@ impl Miniature {
 
     #[inline(always)]
     fn push(&mut self, keys: &mut KeyTable, id: KeyId, destination: Destination) {
-        let size = self.size;
         let pool = self.pool_of(&keys[id]);
         let cost = keys[id].cost();
         self.account(pool, destination.queue, cost as i64, keys[id].copies.into());
 
-        // A queue that grows from nothing must not use up the ticks.
         let weight_min = self.capacity_bytes / SMALL_QUEUE_DIVISOR as u64;
-        let list = self.list(pool, destination.queue);
-        list.since_tick += cost;
-        if list.since_tick > list.weight.max(weight_min) / TICKS_PER_QUEUE {
-            list.tick = list.tick.wrapping_add(1);
-            list.since_tick = 0;
-        }
-
-        let older = std::mem::replace(&mut list.newest, id);
-        *(if older == NONE { &mut list.oldest } else { &mut keys[older].places[size].newer }) = id;
-        keys[id].places[size] = Place::resident(destination, list.tick, older);
+        let queue = self.queue_mut(pool, destination.queue);
+        queue.advance_clock(cost, weight_min);
+        queue.link_newest(keys, id, destination);
     }
 
     /// Adds a key's cost and copies to the sums of a queue, or subtracts them.
     #[inline(always)]
     fn account(&mut self, pool: usize, queue: QueueKind, cost: i64, copies: i64) {
-        let list = self.list(pool, queue);
-        list.weight = list.weight.wrapping_add_signed(cost);
+        let weight = &mut self.queue_mut(pool, queue).weight;
+        *weight = weight.wrapping_add_signed(cost);
         self.bytes = self.bytes.wrapping_add_signed(cost);
         if queue != QueueKind::Light {
             self.copies = self.copies.wrapping_add_signed(copies);
@@ -333,8 +235,8 @@ impl Miniature {
     }
 
     #[inline(always)]
-    fn list(&mut self, pool: usize, queue: QueueKind) -> &mut List {
-        &mut self.pools[pool].lists[queue as usize]
+    fn queue_mut(&mut self, pool: usize, queue: QueueKind) -> &mut Queue {
+        &mut self.pools[pool].queues[queue as usize]
     }
 
     fn pool_of(&self, key: &TrackedKey) -> usize {

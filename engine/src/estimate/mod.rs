@@ -24,6 +24,7 @@
 mod keys;
 mod miniature;
 mod model;
+mod queue;
 mod rate;
 #[cfg(test)]
 mod tests;
