@@ -18,12 +18,14 @@ pub(super) struct Evenness {
     cluster: String,
     epoch: u64,
     partitions: usize,
-    /// The number of replicas of each partition.
-    copies: usize,
+    #[serde(rename = "copies")]
+    replication_factor: usize,
     is_moving: bool,
     members: Vec<MemberShare>,
-    of_fair_copies: ShareStats,
-    of_fair_first: ShareStats,
+    #[serde(rename = "of_fair_copies")]
+    held_ratios: ShareStats,
+    #[serde(rename = "of_fair_first")]
+    first_ratios: ShareStats,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize)]
@@ -38,12 +40,23 @@ struct MemberShare {
     member_state: MemberState,
     synced: f64,
     client: Option<String>,
-    /// The number of partitions of which it is a replica; `first` counts those of which it is the first.
-    copies: usize,
+    #[serde(rename = "copies")]
+    partitions_held: usize,
+    /// The partitions of which it is the first replica.
+    #[serde(rename = "first")]
+    partitions_first: usize,
+    /// Those two numbers, divided by the fair share by weight.
+    #[serde(rename = "of_fair_copies")]
+    held_ratio: f64,
+    #[serde(rename = "of_fair_first")]
+    first_ratio: f64,
+}
+
+/// How many partitions a member is a replica of, and how many of those have it as their first replica.
+#[derive(Clone, Copy, Default)]
+struct PartitionCounts {
+    held: usize,
     first: usize,
-    /// `copies` divided by the fair share by weight; `of_fair_first` is the same for `first`.
-    of_fair_copies: f64,
-    of_fair_first: f64,
 }
 
 /// The range and standard deviation of the shares, relative to the fair share (1.0).
@@ -57,48 +70,20 @@ struct ShareStats {
 impl Evenness {
     pub(super) fn new(ring: &Ring) -> Self {
         let config = ring.config();
-        let slots = config.members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
-        let (mut copies, mut first) = (vec![0; slots], vec![0; slots]);
-        for partition in Partition::all() {
-            for (rank, replica) in ring.replicas(partition).enumerate() {
-                copies[replica.slot.index()] += 1;
-                first[replica.slot.index()] += usize::from(rank == 0);
-            }
-        }
-        let (all_copies, all_first) = (copies.iter().sum::<usize>(), first.iter().sum::<usize>());
-        let owns = |member: &RingMember| member.standing != MemberStatus::Joining;
-        let weights: f64 =
-            config.members.iter().filter(|member| owns(member)).map(|member| f64::from(member.share.weight)).sum();
-        let share = |(member, health): (&RingMember, &MemberHealth)| {
-            let (copies, first) = (copies[member.slot.index()], first[member.slot.index()]);
-            let fair = if owns(member) { f64::from(member.share.weight) / weights } else { 0.0 };
-            MemberShare {
-                name: member.name.to_string(),
-                zone: member.share.zone.clone(),
-                weight: f64::from(member.share.weight) / 100.0,
-                status: status_name(&member.standing),
-                state: health.state.to_string(),
-                member_state: health.state,
-                synced: f64::from(health.synced_permille) / 1000.0,
-                client: health.client.map(|client| client.to_string()),
-                copies,
-                first,
-                of_fair_copies: ratio(copies, all_copies as f64 * fair),
-                of_fair_first: ratio(first, all_first as f64 * fair),
-            }
+        let members = member_shares(ring);
+        let stats_of = |ratio_of: fn(&MemberShare) -> f64| {
+            let ratios: Vec<f64> = members.iter().filter(|share| !share.is_joining()).map(ratio_of).collect();
+            ShareStats::new(&ratios)
         };
-        let members: Vec<MemberShare> = ring.members().map(share).collect();
-        let stats_of = |of_fair: fn(&MemberShare) -> f64| {
-            ShareStats::new(&members.iter().filter(|share| share.status != "joining").map(of_fair).collect::<Vec<_>>())
-        };
+
         Self {
             cluster: config.cluster.clone(),
             epoch: config.epoch.0,
             partitions: Partition::all().len(),
-            copies: ring.placement().replicas(),
+            replication_factor: ring.placement().replicas(),
             is_moving: config.is_in_transition(),
-            of_fair_copies: stats_of(|share| share.of_fair_copies),
-            of_fair_first: stats_of(|share| share.of_fair_first),
+            held_ratios: stats_of(|share| share.held_ratio),
+            first_ratios: stats_of(|share| share.first_ratio),
             members,
         }
     }
@@ -115,54 +100,62 @@ impl Evenness {
     }
 
     fn write(&self, paint: Painter, out: &mut String) -> std::fmt::Result {
-        let Self { cluster, epoch, partitions, copies, members, .. } = self;
+        let Self { cluster, epoch, partitions, replication_factor, .. } = self;
+        let members = self.members.len();
         writeln!(
             out,
-            "cluster {cluster}: epoch {epoch}, {partitions} partitions, {copies} copies, {} members",
-            members.len()
+            "cluster {cluster}: epoch {epoch}, {partitions} partitions, {replication_factor} copies, {members} members"
         )?;
         if self.is_moving {
             writeln!(out, "the ring is changing: these are the shares before the change")?;
         }
-        let width = |field: fn(&MemberShare) -> &str, least: usize| {
-            members.iter().map(|share| field(share).chars().count()).max().unwrap_or(0).max(least)
-        };
-        let (name, zone) = (width(|share| &share.name, 4), width(|share| &share.zone, 4));
-        let head = ["WEIGHT", "STANDING", "STATE", "COPIES", "OF FAIR", "FIRST", "OF FAIR"];
-        writeln!(
-            out,
-            "\n{:name$}  {:zone$}  {:>6}  {:8}  {:10}  {:>6}  {:>7}  {:>6}  {:>7}",
-            "NAME", "ZONE", head[0], head[1], head[2], head[3], head[4], head[5], head[6]
-        )?;
-        for share in members {
-            let state = paint.state(share.member_state, &format!("{:10}", share.state));
-            let of_fair = |of_fair: f64| {
-                let text = format!("{:>5.1} %", of_fair * 100.0);
-                if share.status != "joining" && (of_fair - 1.0).abs() > UNEVEN_THRESHOLD {
-                    paint.yellow(&text)
-                } else {
-                    text
-                }
-            };
-            writeln!(
-                out,
-                "{:name$}  {:zone$}  {:>6.2}  {:8}  {state}  {:>6}  {}  {:>6}  {}",
-                share.name,
-                if share.zone.is_empty() { "-" } else { &share.zone },
-                share.weight,
-                share.status,
-                share.copies,
-                of_fair(share.of_fair_copies),
-                share.first,
-                of_fair(share.of_fair_first)
-            )?;
-        }
+
         writeln!(out)?;
-        for (what, stats_of) in [("copies", self.of_fair_copies), ("first replicas", self.of_fair_first)] {
-            let [min, max, stddev] = [stats_of.min, stats_of.max, stats_of.stddev].map(|part| part * 100.0);
+        self.write_members(paint, out)?;
+        writeln!(out)?;
+
+        for (what, stats) in [("copies", self.held_ratios), ("first replicas", self.first_ratios)] {
+            let [min, max, stddev] = [stats.min, stats.max, stats.stddev].map(|part| part * 100.0);
             writeln!(out, "{what:14}  {min:.1} % to {max:.1} % of a fair share, standard deviation {stddev:.1} %")?;
         }
         Ok(())
+    }
+
+    fn write_members(&self, paint: Painter, out: &mut String) -> std::fmt::Result {
+        let width_of = |title: &str, field: fn(&MemberShare) -> &str| {
+            self.members.iter().map(|share| field(share).chars().count()).fold(title.len(), usize::max)
+        };
+        let name_width = width_of("NAME", |share| &share.name);
+        let zone_width = width_of("ZONE", |share| &share.zone);
+
+        let other_titles = "WEIGHT  STANDING  STATE       COPIES  OF FAIR   FIRST  OF FAIR";
+        writeln!(out, "{:name_width$}  {:zone_width$}  {other_titles}", "NAME", "ZONE")?;
+
+        for share in &self.members {
+            let MemberShare { name, weight, status, partitions_held, partitions_first, .. } = share;
+            let zone = if share.zone.is_empty() { "-" } else { &share.zone };
+            let state = paint.state(share.member_state, &format!("{:10}", share.state));
+            let held_percent = share.percent(paint, share.held_ratio);
+            let first_percent = share.percent(paint, share.first_ratio);
+
+            write!(out, "{name:name_width$}  {zone:zone_width$}  {weight:>6.2}  {status:8}  {state}  ")?;
+            writeln!(out, "{partitions_held:>6}  {held_percent}  {partitions_first:>6}  {first_percent}")?;
+        }
+        Ok(())
+    }
+}
+
+impl MemberShare {
+    fn is_joining(&self) -> bool {
+        self.status == status_name(&MemberStatus::Joining)
+    }
+
+    /// Formats one of its ratios, and highlights an uneven one.
+    fn percent(&self, paint: Painter, ratio: f64) -> String {
+        let text = format!("{:>5.1} %", ratio * 100.0);
+        let is_uneven = !self.is_joining() && (ratio - 1.0).abs() > UNEVEN_THRESHOLD;
+
+        if is_uneven { paint.yellow(&text) } else { text }
     }
 }
 
@@ -180,8 +173,57 @@ impl ShareStats {
     }
 }
 
-pub(super) fn status_name(status_name: &MemberStatus) -> &'static str {
-    match status_name {
+fn member_shares(ring: &Ring) -> Vec<MemberShare> {
+    let counts = count_partitions(ring);
+    let all_held: usize = counts.iter().map(|count| count.held).sum();
+    let all_first: usize = counts.iter().map(|count| count.first).sum();
+
+    // A member that joins has no partitions yet.
+    let weight_of = |member: &RingMember| match member.standing {
+        MemberStatus::Joining => 0.0,
+        _ => f64::from(member.share.weight),
+    };
+    let all_weights: f64 = ring.config().members.iter().map(weight_of).sum();
+
+    let share_of = |(member, health): (&RingMember, &MemberHealth)| {
+        let PartitionCounts { held, first } = counts[member.slot.index()];
+        let fair_fraction = weight_of(member) / all_weights;
+
+        MemberShare {
+            name: member.name.to_string(),
+            zone: member.share.zone.clone(),
+            weight: f64::from(member.share.weight) / 100.0,
+            status: status_name(&member.standing),
+            state: health.state.to_string(),
+            member_state: health.state,
+            synced: f64::from(health.synced_permille) / 1000.0,
+            client: health.client.map(|client| client.to_string()),
+            partitions_held: held,
+            partitions_first: first,
+            held_ratio: ratio(held, all_held as f64 * fair_fraction),
+            first_ratio: ratio(first, all_first as f64 * fair_fraction),
+        }
+    };
+    ring.members().map(share_of).collect()
+}
+
+/// Returns the counts by slot.
+fn count_partitions(ring: &Ring) -> Vec<PartitionCounts> {
+    let slots = ring.config().members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
+    let mut counts = vec![PartitionCounts::default(); slots];
+
+    for partition in Partition::all() {
+        for (rank, replica) in ring.replicas(partition).enumerate() {
+            let count = &mut counts[replica.slot.index()];
+            count.held += 1;
+            count.first += usize::from(rank == 0);
+        }
+    }
+    counts
+}
+
+pub(super) fn status_name(status: &MemberStatus) -> &'static str {
+    match status {
         MemberStatus::Joining => "joining",
         MemberStatus::Active | MemberStatus::ChangingReplicas(_) => "active",
         MemberStatus::Leaving => "leaving",
@@ -216,12 +258,12 @@ mod tests {
             ],
         );
         let evenness = Evenness::new(&ring);
-        assert_eq!(evenness.members.iter().map(|share| share.copies).sum::<usize>(), 3 * 16_384);
-        assert_eq!(evenness.members.iter().map(|share| share.first).sum::<usize>(), 16_384);
+        assert_eq!(evenness.members.iter().map(|share| share.partitions_held).sum::<usize>(), 3 * 16_384);
+        assert_eq!(evenness.members.iter().map(|share| share.partitions_first).sum::<usize>(), 16_384);
         let joiner = &evenness.members[4];
-        assert_eq!((joiner.copies, joiner.of_fair_copies, joiner.status), (0, 0.0, "joining"));
-        assert!(evenness.is_moving && evenness.of_fair_first.min > 0.8, "{evenness:?}");
-        assert!(evenness.of_fair_first.max < 1.25 && evenness.of_fair_first.stddev > 0.0, "{evenness:?}");
+        assert_eq!((joiner.partitions_held, joiner.held_ratio, joiner.status), (0, 0.0, "joining"));
+        assert!(evenness.is_moving && evenness.first_ratios.min > 0.8, "{evenness:?}");
+        assert!(evenness.first_ratios.max < 1.25 && evenness.first_ratios.stddev > 0.0, "{evenness:?}");
 
         let json: serde_json::Value = serde_json::from_str(&evenness.json()).expect("JSON");
         assert_eq!(
@@ -235,7 +277,7 @@ mod tests {
     fn members_that_all_have_everything_have_fair_copies() {
         let all = ring(3, &["n1 a 100 active alive 1000", "n2 b 100 active alive 1000", "n3 c 100 active failed 0"]);
         let evenness = Evenness::new(&all);
-        assert_eq!(evenness.of_fair_copies, ShareStats { min: 1.0, max: 1.0, stddev: 0.0 });
+        assert_eq!(evenness.held_ratios, ShareStats { min: 1.0, max: 1.0, stddev: 0.0 });
         let text = evenness.text(PLAIN);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "cluster memring: epoch 7, 16384 partitions, 3 copies, 3 members");
