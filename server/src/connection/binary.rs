@@ -9,7 +9,7 @@
 use memring_engine::now::Now;
 use memring_engine::worker::{RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
-use memring_protocol::text::{Command, ParseStep, Response};
+use memring_protocol::text::{Command, ErrorReply, ParseStep, Response};
 
 use super::demand::RequiredAccess;
 use super::input::Input;
@@ -28,21 +28,26 @@ impl Connection {
         if bytes.len() < self.bytes_needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
+
         if self.context().auth.is_some() && is_login(bytes) {
             // A login changes the client's rights, so all earlier requests must be answered first.
             let is_idle = self.mailbox.replies.borrow().is_idle();
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
+
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
+        let mut meta_flags = MetaFlagBuffer::new();
+        let step = parse(bytes, &self.thread.handler.limits, &mut meta_flags);
+
         // memcached flushes its replies at a no-op, so the next request does not count as pipelined.
-        let (mut meta_flags, mut is_meta_noop) = (MetaFlagBuffer::new(), false);
-        let done = match parse(bytes, &self.thread.handler.limits, &mut meta_flags) {
+        let is_meta_noop = matches!(step, BinaryStep::Command { command: Command::MetaNoop, .. });
+
+        let done = match step {
             BinaryStep::Incomplete { needed } => {
                 self.bytes_needed = needed;
                 if needs_large_block(needed, bytes.len()) { self.start_block(now, input) } else { Err(Stall::Input) }
             }
             BinaryStep::Command { consumed, command } => {
-                is_meta_noop = command == Command::MetaNoop;
                 self.start_binary(now, &command, consumed).map(|()| (consumed, 0))
             }
             BinaryStep::TooLarge { consumed, swallow, key, removes } => {
@@ -93,27 +98,33 @@ impl Connection {
     #[inline(never)]
     fn start_checked(&mut self, now: Now, step: ParseStep<'_>) -> Result<(), Stall> {
         let mut prefixed = Vec::new();
-        match self.prefix_keys(step, &mut prefixed) {
-            ParseStep::Command { consumed, command }
-                if !self.reject_if_denied(now, &RequiredAccess::of(&command), consumed) =>
-            {
-                self.start_allowed(now, &command)
-            }
-            ParseStep::TooLarge { consumed, swallow, key, removes, .. }
-                if !self.reject_if_denied(now, &RequiredAccess::store(key), consumed + swallow) =>
-            {
-                self.start(
-                    now,
-                    ReplyPart::Whole,
-                    &WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes },
-                )
-            }
-            ParseStep::Reject { error, .. } => {
-                self.mailbox.replies.borrow_mut().reject(error);
-                Ok(())
+        let step = self.prefix_keys(step, &mut prefixed);
+
+        if let Some(error) = self.error_for(now, &step) {
+            self.mailbox.replies.borrow_mut().reject(error);
+            return Ok(());
+        }
+
+        match step {
+            ParseStep::Command { command, .. } => self.start_allowed(now, &command),
+            ParseStep::TooLarge { key, removes, .. } => {
+                let request = WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes };
+                self.start(now, ReplyPart::Whole, &request)
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the error for a request that is invalid, or that the client's rights or rate limits forbid. Any other
+    /// request is charged to those limits.
+    fn error_for(&self, now: Now, step: &ParseStep<'_>) -> Option<ErrorReply> {
+        let (needs, bytes) = match step {
+            ParseStep::Command { consumed, command } => (RequiredAccess::of(command), *consumed),
+            ParseStep::TooLarge { consumed, swallow, key, .. } => (RequiredAccess::store(*key), consumed + swallow),
+            ParseStep::Reject { error, .. } => return Some(*error),
+            _ => return None,
+        };
+        self.refusal(now.mono, self.guard.as_ref()?, &needs, bytes)
     }
 
     fn start_allowed(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
@@ -123,16 +134,6 @@ impl Connection {
             return Ok(());
         }
         self.start_command(now, command)
-    }
-
-    /// Checks the client's rights and rate limits. If they forbid the request, queues the error and returns true.
-    fn reject_if_denied(&self, now: Now, needs: &RequiredAccess<'_>, bytes: usize) -> bool {
-        let Some(guard) = &self.guard else { return false };
-        let refusal = self.refusal(now.mono, guard, needs, bytes);
-        if let Some(error) = refusal {
-            self.mailbox.replies.borrow_mut().reject(error);
-        }
-        refusal.is_some()
     }
 
     /// Parses a completely received request with a large value into a step of the text protocol.
