@@ -79,15 +79,18 @@ impl MemberHistory {
         }
 
         self.epoch = config.epoch;
-        let joined = (!self.members.is_empty()).then_some(checked_at);
-        for member in self.members.values_mut() {
-            member.left.get_or_insert(now);
+        for known in self.members.values_mut().filter(|known| known.left.is_none()) {
+            let is_member = config.members.iter().any(|member| member.name.as_str() == known.name);
+            known.left = (!is_member).then_some(now);
         }
 
+        // When the members of the first config have joined is unknown.
+        let joined_at = (!self.members.is_empty()).then_some(checked_at);
         let separates_zones = separates_zones(config);
+
         for member in &config.members {
             let name = member.name.to_string();
-            let joined = self.members.get(&name).map_or(joined, |known| known.joined);
+            let joined = self.members.get(&name).map_or(joined_at, |known| known.joined);
             let domain = match separates_zones {
                 true => format!("{:016x}", Token::of(member.share.zone.as_bytes()).0),
                 false => name.clone(),

@@ -25,10 +25,20 @@ impl Outcome {
         &'a self,
         mutations: &'a Mutations,
     ) -> impl Iterator<Item = (&'a Mutation, Option<&'a MutationOutcome>)> {
-        let (one, batch) = match self {
-            Self::One(outcome) => (mutations.one().zip(Some(Some(outcome))), &[][..]),
-            Self::Batch(outcomes) => (None, &outcomes[..]),
+        let count = match (self, mutations) {
+            (Self::One(_), Mutations::One(_)) => 1,
+            (Self::One(_), Mutations::Batch(_)) => 0,
+            (Self::Batch(outcomes), _) => outcomes.len(),
         };
-        one.into_iter().chain(mutations.all().iter().zip(batch.iter().map(Option::as_ref)))
+
+        let have_run = mutations.all().iter().take(count);
+        have_run.enumerate().map(|(index, mutation)| (mutation, self.of_command(index)))
+    }
+
+    fn of_command(&self, index: usize) -> Option<&MutationOutcome> {
+        match self {
+            Self::One(outcome) => Some(outcome),
+            Self::Batch(outcomes) => outcomes[index].as_ref(),
+        }
     }
 }

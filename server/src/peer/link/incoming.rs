@@ -128,7 +128,7 @@ impl<M: Machine, S: EffectHandler> IncomingLink<M, S> {
         }
         let mut deliver = |event: LinkEvent<'_>| match *adopted {
             Some(peer) if event.role() == Some(Role::Requester) => outgoing::deliver(thread, peer, now, event),
-            _ => deliver(thread, (*link, pass), outbox, now, event),
+            _ => deliver(thread, *link, pass, outbox, now, event),
         };
         channel.poll(now, ready, thread.reactor.is_busy(), &thread.links, &mut deliver)
     }
@@ -160,12 +160,15 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
 /// Serves a request, as far as the pass of its link allows.
 pub(super) fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
-    (link, pass): (LinkId, &LinkPermit),
+    link: LinkId,
+    pass: &LinkPermit,
     outbox: &Outbox,
     now: Now,
     event: LinkEvent<'_>,
 ) -> Result<(), LinkError> {
-    match if pass.is_valid() { event } else { restricted(pass, event)? } {
+    let event = if pass.is_valid() { event } else { restricted(pass, event)? };
+
+    match event {
         LinkEvent::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, replicate, fx);
             thread.call_at(now, replicate, |_effects| {});

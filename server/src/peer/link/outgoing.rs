@@ -185,7 +185,7 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
                 Ok(())
             }
             (Some((link, pass)), event) if event.role() == Some(Role::Server) => {
-                incoming::deliver(thread, (*link, pass), outbox, now, event)
+                incoming::deliver(thread, *link, pass, outbox, now, event)
             }
             (_, event) => deliver(thread, *peer, now, event),
         };
