@@ -126,7 +126,7 @@ impl Shard {
             && ranks.complete.contains(&version.stamp.slot())
     }
 
-    fn has_space_for_spares(&self) -> bool {
+    pub(super) fn has_space_for_spares(&self) -> bool {
         let unclaimed = self.memory.budget().free_up_to(self.memory.share());
         let free = (self.memory.slack(&self.table, 0) + unclaimed).saturating_sub(self.memory.headroom(&self.table));
 

@@ -8,7 +8,7 @@ use super::Shard;
 use super::keyless::{KeylessEntry, KeylessRole};
 use crate::change::{HeldVersion, ItemLookup, MissKind, StoredEntry};
 use crate::policy::{FREQUENCY_MAX, UseKind};
-use crate::records::{AccessContext, Addr, ItemView, Position};
+use crate::records::{AccessContext, Addr, ItemView, Position, Queue};
 
 impl Shard {
     /// Passes a live item to `view_item`, and counts a hit or a miss. Nothing is counted if `view_item` declines it.
@@ -166,7 +166,7 @@ impl Shard {
 
         let kind = if before.fetched { UseKind::FurtherRead } else { UseKind::FirstRead };
         let has_frequency_risen = before.frequency < FREQUENCY_MAX && self.raise_frequency(at, before.frequency, kind);
-        if has_frequency_risen && self.reports.is_on() {
+        if has_frequency_risen && self.reports.is_on() && !self.is_fresh_for_keeper(addr, queue) {
             self.reports.report_read(&mut self.table, addr);
         }
 
@@ -174,6 +174,14 @@ impl Shard {
         if !before.fetched && self.reports.is_on() {
             self.reports.report_fetched(self.table.record(addr).token());
         }
+    }
+
+    /// Whether a read of this copy follows its write so closely that the keeper would not count it either. New spare
+    /// copies stay only that long in a full shard.
+    #[inline(never)]
+    fn is_fresh_for_keeper(&self, addr: Addr, queue: Queue) -> bool {
+        let is_adaptive = || self.policies.all()[self.pool_of(self.record(addr).key())].is_adaptive();
+        queue == Queue::SPARE_SMALL && is_adaptive() && !self.has_space_for_spares()
     }
 
     /// Reads a key that has no live record. A version that is no witness record's acts as a tombstone.
