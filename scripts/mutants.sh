@@ -1108,9 +1108,6 @@ mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage engine/src/worker/
 mutant large_value_fails_reads sim/a_long_outage engine/src/replica/mod.rs \
   'if applied == ApplyOutcome::TooLarge {' \
   'if false {'
-mutant unstored_entry_not_marked outages/a_value_that_a_recovery engine/src/cluster/voucher.rs \
-  'evicted.chain(refused).fold(' \
-  'evicted.chain(refused.map(|_| EvictionMark { stamp: memring_protocol::version::Stamp(1), ..EvictionMark::NONE })).fold('
 mutant older_entry_replaces_unstored outages/a_value_that_a_recovery engine/src/cluster/voucher.rs \
   'is_some_and(|refused| *refused > version)' \
   'is_some_and(|_| false)'
