@@ -13,10 +13,13 @@ const PERIODS_PER_MEMORY: usize = 32;
 /// items with the highest frequency, so the main queue has more than are counted.
 const ADVANTAGE_MIN: u128 = 8;
 
-/// Fewer uses of the small queue decide nothing.
-const SMALL_USES_MIN: u32 = 4;
+/// Fewer uses of a queue decide nothing.
+const USES_MIN: u32 = 4;
 
-/// The uses of each queue in the present period.
+/// A reserve outlasts this many periods in a row with too few uses, because searches of recent data can be rare.
+const QUIET_PERIODS_MAX: u8 = 3;
+
+/// The uses of each queue since the last decision.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueueDemand {
     small_uses: u32,
@@ -25,11 +28,12 @@ pub(super) struct QueueDemand {
     main_bytes: usize,
     /// The bytes that have left the queues.
     advanced: usize,
+    quiet_periods: u8,
 }
 
 impl QueueDemand {
     pub(super) const fn new() -> Self {
-        Self { small_uses: 0, main_uses: 0, main_bytes: 0, advanced: 0 }
+        Self { small_uses: 0, main_uses: 0, main_bytes: 0, advanced: 0, quiet_periods: 0 }
     }
 
     #[inline(always)]
@@ -48,15 +52,24 @@ impl QueueDemand {
         self.advanced >= sizes.capacity / PERIODS_PER_MEMORY
     }
 
-    /// Returns the bytes that the small queue is entitled to in the next period, whatever its usual share is.
+    /// Returns the bytes that the small queue is entitled to in the next period, whatever its usual share is. `None`
+    /// leaves them as they are.
     #[cold]
-    pub(super) fn end_period(&mut self, sizes: QueueSizes) -> usize {
+    pub(super) fn end_period(&mut self, sizes: QueueSizes) -> Option<usize> {
+        let is_quiet = self.small_uses.max(self.main_uses) < USES_MIN;
+        if is_quiet && self.quiet_periods < QUIET_PERIODS_MAX {
+            self.quiet_periods += 1;
+            self.main_bytes = sizes.main;
+            self.advanced = 0;
+            return None;
+        }
+
         let small_density = u128::from(self.small_uses) * self.main_bytes as u128;
         let main_density = u128::from(self.main_uses) * sizes.small as u128;
-        let is_small_in_demand = self.small_uses >= SMALL_USES_MIN && small_density > ADVANTAGE_MIN * main_density;
+        let is_small_in_demand = self.small_uses >= USES_MIN && small_density > ADVANTAGE_MIN * main_density;
 
         *self = Self { main_bytes: sizes.main, ..Self::new() };
 
-        if is_small_in_demand { sizes.small + sizes.capacity / PERIODS_PER_MEMORY } else { 0 }
+        Some(if is_small_in_demand { sizes.small + sizes.capacity / PERIODS_PER_MEMORY } else { 0 })
     }
 }

@@ -372,8 +372,9 @@ impl Policy {
     pub fn on_advance(&mut self, queue: QueueKind, bytes: usize, sizes: QueueSizes) {
         if !self.is_adaptive() {
             self.lifetimes.limit_protection(sizes);
-        } else if self.demand.on_advance(bytes, sizes) {
-            let reserved = self.demand.end_period(sizes);
+        } else if self.demand.on_advance(bytes, sizes)
+            && let Some(reserved) = self.demand.end_period(sizes)
+        {
             self.balance.reserve(reserved, sizes.capacity.saturating_sub(sizes.light));
         }
         self.pace.on_advance(self.mode, queue, bytes, sizes, &self.lifetimes);
