@@ -26,6 +26,9 @@ use crate::sim::steps::key_of;
 /// The keys in use at a time.
 const ACTIVE_KEYS: usize = 8;
 
+/// No run uses more keys.
+const KEYS_MAX: usize = 2048;
+
 /// A key gets up to this many writes.
 const WRITES_PER_KEY: usize = 7;
 
@@ -78,6 +81,11 @@ pub(super) struct LevelOneClients {
 }
 
 impl LevelOneClients {
+    /// Call it before the nodes start: a term that begins and ends before a key's first write still decides its order.
+    pub(super) fn watch_terms(cluster: &mut Cluster) {
+        (0..KEYS_MAX).for_each(|number| cluster.watch_terms(key_of(&key_name(number)).partition()));
+    }
+
     pub(super) fn new(cluster: &mut Cluster, seed: u64, has_large_values: bool) -> Self {
         let mut clients = Self {
             random: StdRng::seed_from_u64(seed ^ 0x006f_6e65),
@@ -194,8 +202,8 @@ impl LevelOneClients {
     }
 
     fn create_key(&mut self, cluster: &mut Cluster) -> usize {
-        let name = format!("fast:last-{}", self.keys.len());
-        cluster.watch_terms(key_of(&name).partition());
+        assert!(self.keys.len() < KEYS_MAX, "the terms of further keys are not watched");
+        let name = key_name(self.keys.len());
 
         // Half of the partitions have a leader from the start.
         if self.random.random_bool(0.5) {
@@ -349,6 +357,10 @@ impl RecordedKey {
 
         replicas.map(|shared| shared.store.replication().established(partition)).min().unwrap_or_default()
     }
+}
+
+fn key_name(number: usize) -> String {
+    format!("fast:last-{number}")
 }
 
 fn value_on(cluster: &Cluster, node: usize, name: &str) -> Option<u64> {

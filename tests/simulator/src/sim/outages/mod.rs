@@ -157,6 +157,7 @@ fn start_cluster(random: &mut StdRng, seed: u64, variation: Variation) -> Cluste
         cluster.features[0] = features;
     }
 
+    LevelOneClients::watch_terms(&mut cluster);
     start_members(&mut cluster, random);
     cluster
 }
