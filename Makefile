@@ -76,7 +76,7 @@ release: ## all files of a release, in target/memring-VERSION
 
 clean: ## remove what was built and installed here
 	$(CARGO) clean
-	rm -rf .tools fuzz/target
+	rm -rf .tools tests/fuzz/target
 
 ##@ Simulator
 

@@ -25,7 +25,7 @@ run() {
     *) options+=(-max_len=32768) ;;
   esac
   options+=(-print_final_stats=1 -artifact_prefix="$kept/crashes/$target-")
-  if [ -f "fuzz/$target.dict" ]; then options+=(-dict="fuzz/$target.dict"); fi
+  if [ -f "tests/fuzz/$target.dict" ]; then options+=(-dict="tests/fuzz/$target.dict"); fi
   mkdir -p "$kept/corpus/$target" "$kept/crashes"
   # Any bytes are a story of the store: it starts from some, or would tell short ones for long.
   if [ "$target" = store_ops ] && [ -z "$(ls "$kept/corpus/$target")" ]; then
@@ -50,11 +50,11 @@ fi
 
 scripts/install-tools.sh fuzzing
 mkdir -p "$kept"
-RUSTC_BOOTSTRAP=1 quietly "$tools/bin/cargo-fuzz" build --fuzz-dir fuzz --target-dir "$kept"
+RUSTC_BOOTSTRAP=1 quietly "$tools/bin/cargo-fuzz" build --fuzz-dir tests/fuzz --target-dir "$kept"
 if [ "$seconds" = build ]; then exit; fi
-targets=$(sed -n 's/^path = "targets\/\(.*\)\.rs"$/\1/p' fuzz/Cargo.toml)
+targets=$(sed -n 's/^path = "targets\/\(.*\)\.rs"$/\1/p' tests/fuzz/Cargo.toml)
 if [ -z "$targets" ]; then
-  echo "fuzz: no targets in fuzz/Cargo.toml" >&2
+  echo "fuzz: no targets in tests/fuzz/Cargo.toml" >&2
   exit 1
 fi
 status=0

@@ -16,8 +16,8 @@ lint_rust() {
   step "rustdoc" env RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps
 
   # They are outside the workspace.
-  step "rustfmt of the fuzz targets" cargo fmt --manifest-path fuzz/Cargo.toml --check
-  step "clippy of the fuzz targets" cargo clippy --locked --manifest-path fuzz/Cargo.toml \
+  step "rustfmt of the fuzz targets" cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
+  step "clippy of the fuzz targets" cargo clippy --locked --manifest-path tests/fuzz/Cargo.toml \
     --target-dir "${CARGO_TARGET_DIR:-target}/fuzz-lint" -- -D warnings
 }
 

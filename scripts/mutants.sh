@@ -92,520 +92,520 @@ complaint() {
 }
 
 # Quorums counted one short.
-mutant writes_one_short sim engine/src/cluster/quorum.rs \
+mutant writes_one_short sim server/engine/src/cluster/quorum.rs \
   'let needed = requested(current).max(majority(current.len()));' \
   'let needed = requested(current).max(majority(current.len())) - usize::from(copies > 0);'
-mutant promises_one_short sim engine/src/cluster/quorum.rs \
+mutant promises_one_short sim server/engine/src/cluster/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
-mutant reads_one_short sim engine/src/worker/read/gather.rs \
+mutant reads_one_short sim server/engine/src/worker/read/gather.rs \
   'return ReadOp::new(candidates, needed) };' \
   'return ReadOp::new(candidates, needed - 1) };'
 
 # Terms not respected.
-mutant entries_not_fenced sim store/src/shard/write.rs \
+mutant entries_not_fenced sim server/store/src/shard/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
-mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/lookup.rs \
+mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look server/engine/src/worker/write/lookup.rs \
   'ReadResult::Refused(Refusal::Fenced(ballot)) => Some(*ballot),' \
   'ReadResult::Refused(Refusal::Fenced(_)) => None,'
-mutant confirmations_not_fenced rules/a_deposed_leader engine/src/replica/mod.rs \
+mutant confirmations_not_fenced rules/a_deposed_leader server/engine/src/replica/mod.rs \
   '.map_or_else(Acknowledgement::Fenced, |()| held);' \
   '.map_or(held, |()| held);'
-mutant own_deposition_ignored sim engine/src/worker/write/apply.rs \
+mutant own_deposition_ignored sim server/engine/src/worker/write/apply.rs \
   'if held.promised() != term.ballot {' \
   'if held.promised() < term.ballot {'
-mutant unchanged_not_confirmed sim engine/src/worker/write/replication.rs \
+mutant unchanged_not_confirmed sim server/engine/src/worker/write/replication.rs \
   'Replication::new(quorum, Some(ballot), outcome, Payload::Unchanged(newest))' \
   'Replication::new(Quorum::for_writes(&[ctx.topology.me().expect("a member")], None, 1), Some(ballot), outcome, Payload::Unchanged(newest))'
 
 # A new term that does not look.
-mutant never_looks rules/a_new_leader engine/src/worker/write/certainty.rs \
+mutant never_looks rules/a_new_leader server/engine/src/worker/write/certainty.rs \
   '(term.digests_match || version.ballot == term.ballot)' \
   '(version.ballot <= term.ballot)'
-mutant always_whole sim engine/src/worker/write/takeover.rs \
+mutant always_whole sim server/engine/src/worker/write/takeover.rs \
   'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
-mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/read.rs \
+mutant looks_without_promise rules/a_replica_that_is_looked_at server/engine/src/replica/read.rs \
   'if let Err(promised) = shared.store.replication().follow_term(key.partition(), ballot) {' \
   'if let Some(promised) = Some(shared.store.replication().promised(key.partition())).filter(|promised| *promised > ballot) {'
 
 # A leader that takes "evicted here" for "does not exist".
-mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/certainty.rs \
+mutant evicted_is_absent evictions/a_quorum_read_finds server/engine/src/worker/write/certainty.rs \
   'held.eviction_mark() == EvictionMark::NONE ||' \
   'true ||'
-mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
+mutant not_found_without_tombstone evictions/a_write_finds server/engine/src/worker/write/apply.rs \
   'let drops_unproven = change' \
   'let drops_unproven = false && change'
-mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/leader.rs \
+mutant write_in_flight_unnoticed evictions/a_write_in_flight server/engine/src/worker/write/leader.rs \
   'let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
   'if is_only_copy { ctx.shared.roles.end_change(&write.request.key); } let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
   'if answers_now || entry.is_none() {' \
   'if answers_now || entry.is_none() { let is_only_copy = false;'
-mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/unordered.rs \
+mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \
   'may_be_written'
-mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/lookup.rs \
+mutant single_copy_is_proof evictions/a_leader_does_not server/engine/src/cluster/lookup.rs \
   '!mark.covers(newest)' \
   '!mark.covers(newest) || true'
-mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/read.rs \
+mutant replicas_hide_their_marks evictions/a_new_leader_does_not server/engine/src/replica/read.rs \
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
-mutant promises_hide_their_marks evictions/a_new_leader_that_missed store/src/operations/partitions.rs \
+mutant promises_hide_their_marks evictions/a_new_leader_that_missed server/store/src/operations/partitions.rs \
   ' ^ shard.watermarks().eviction_mark(partition).stamp.0)' \
   ')'
-mutant late_copies_are_stored evictions/a_late_write store/src/shard/write.rs \
+mutant late_copies_are_stored evictions/a_late_write server/store/src/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
   'None => false && self.watermarks.may_have_evicted('
-mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/voucher.rs \
+mutant recovery_needs_no_witness evictions/recovery_does_not server/engine/src/cluster/voucher.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
-mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/cluster/recovery/progress.rs \
+mutant saved_copy_needs_no_witness planned_stops/a_member_keeps server/engine/src/cluster/recovery/progress.rs \
   'vouchers_needed: needed,' \
   'vouchers_needed: 0,'
-mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/saved_copies.rs \
+mutant saved_copies_ignore_level_one planned_stops/two_of_three server/engine/src/cluster/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
-mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copies/receive.rs \
+mutant contested_write_kept planned_stops/a_sloppy_write server/engine/src/control/copies/receive.rs \
   'if self.saved.knows_single_copies() && ' \
   'if false && self.saved.knows_single_copies() && '
-mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/saved_copies.rs \
+mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped server/engine/src/control/saved_copies.rs \
   'return if is_rebuilt {' \
   'return if false && is_rebuilt {'
-mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts engine/src/control/copy_history.rs \
+mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts server/engine/src/control/copy_history.rs \
   'self.isolated.get(&partition)' \
   'self.isolated.get(&partition).filter(|_| false)'
-mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/src/control/copy_history.rs \
+mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica server/engine/src/control/copy_history.rs \
   'complete_since: self.complete_since(partition), counted_until' \
   'complete_since: UnixMillis(0), counted_until'
 # Witness records.
-mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append engine/src/cluster/lookup.rs \
+mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append server/engine/src/cluster/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
   'if with_value < own.version.max(self.witnessed) && false {'
-mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/certainty.rs \
+mutant leader_trusts_its_witness_record cold_replicas/writes_that_need server/engine/src/worker/write/certainty.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/a_leader_does_not_append store/src/shard/witness_removal.rs \
+mutant evicted_witness_leaves_no_mark cold_replicas/a_leader_does_not_append server/store/src/shard/witness_removal.rs \
   'self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));' \
   'let _ = version;'
-mutant witness_takes_any_value cold_replicas/a_stopping_keeper store/src/shard/witnesses.rs \
+mutant witness_takes_any_value cold_replicas/a_stopping_keeper server/store/src/shard/witnesses.rs \
   'witness.version == version' \
   'witness.version == version || true'
-mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
+mutant popularity_not_reported evictions/what_is_read server/engine/src/control/popularity.rs \
   'if popular.is_empty() {' \
   'if !popular.is_empty() {'
-mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/lookup.rs \
+mutant writes_in_flight_ignored evictions/an_append server/engine/src/cluster/lookup.rs \
   'if !leader_vouches && !own.was_idle {' \
   'if false {'
-mutant outdated_lookup_used evictions/a_delayed_lookup engine/src/worker/write/certainty.rs \
+mutant outdated_lookup_used evictions/a_delayed_lookup server/engine/src/worker/write/certainty.rs \
   'self.replies.newest().is_some() &&' \
   'false &&'
 
 # Recovering homes that count.
-mutant recovering_acknowledges rules/a_recovering_replica_acknowledges engine/src/replica/mod.rs \
+mutant recovering_acknowledges rules/a_recovering_replica_acknowledges server/engine/src/replica/mod.rs \
   'let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, partition) };' \
   'let held = Acknowledgement::Held { synced: true };'
-mutant recovering_promises rules/a_recovering_replica_promises engine/src/replica/mod.rs \
+mutant recovering_promises rules/a_recovering_replica_promises server/engine/src/replica/mod.rs \
   'let synced = shared.counts_in_quorum(topology, partition);' \
   'let synced = true;'
-mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/read.rs \
+mutant recovering_reads rules/a_recovering_replica_does_not server/engine/src/replica/read.rs \
   'shared.counts_in_quorum(topology, partition) || is_last_resort()' \
   'true || is_last_resort()'
-mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
+mutant recovering_orders rules/a_recovering_replica_orders server/engine/src/worker/write/leader.rs \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {' \
   'if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
-mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies/mod.rs \
+mutant recovery_from_one_source one_dead_and_one_restarting server/engine/src/control/copies/mod.rs \
   '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
-mutant recovery_forgets_promises rules/recovery_brings_back_the_promise engine/src/control/copies/receive.rs \
+mutant recovery_forgets_promises rules/recovery_brings_back_the_promise server/engine/src/control/copies/receive.rs \
   'self.shared.store.replication().raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
 
 # Repairs left out.
-mutant read_repair_skipped rules/a_value_that_was_read engine/src/cluster/read.rs \
+mutant read_repair_skipped rules/a_value_that_was_read server/engine/src/cluster/read.rs \
   'self.differs |= self.first_version != version;' \
   'self.differs |= self.first_version != version && (wanted_value || version > self.newest.version());'
-mutant read_below_next_majority reconfiguration/what_is_read_during_a_join engine/src/cluster/read.rs \
+mutant read_below_next_majority reconfiguration/what_is_read_during_a_join server/engine/src/cluster/read.rs \
   'if reads_majority { majority(next) } else { needed.min(majority(next)) }' \
   'needed.min(next + 1 - majority(next))'
-mutant small_reply_extends_deadline deadlines/a_small_value_on_the_disk engine/src/worker/read/mod.rs \
+mutant small_reply_extends_deadline deadlines/a_small_value_on_the_disk server/engine/src/worker/read/mod.rs \
   'if results.iter().map(value_len).sum::<usize>() < LARGE_REPLY_BYTES {' \
   'if false {'
-mutant read_repair_reversed sim engine/src/worker/write/apply.rs \
+mutant read_repair_reversed sim server/engine/src/worker/write/apply.rs \
   'if version(&other) > version(&one) { other } else { one }' \
   'if one.is_none() || (other.is_some() && version(&other) < version(&one)) { other } else { one }'
-mutant hints_not_kept repair/what_hints_bring engine/src/cluster/hints/mod.rs \
+mutant hints_not_kept repair/what_hints_bring server/engine/src/cluster/hints/mod.rs \
   'let cost = cost(key);' \
   'let cost = cost(key); if cost > 0 { return true; }'
 
-mutant evicted_comes_back repair/while_copies engine/src/cluster/repair/difference.rs \
+mutant evicted_comes_back repair/while_copies server/engine/src/cluster/repair/difference.rs \
   'local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted)' \
   'local: list.agreed.max(Stamp(evicted.0 & 0)), remote: list.agreed'
-mutant older_version_mends repair/copies_that_differ engine/src/cluster/repair/difference.rs \
+mutant older_version_mends repair/copies_that_differ server/engine/src/cluster/repair/difference.rs \
   'their_newest.max(my_newest);' \
   'their_newest.min(my_newest).or(their_newest).or(my_newest);'
-mutant all_holders_send repair/copies_that_differ engine/src/replica/anti_entropy.rs \
+mutant all_holders_send repair/copies_that_differ server/engine/src/replica/anti_entropy.rs \
   'if !all && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {' \
   'if false && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {'
-mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
+mutant missed_is_not_offered repair/an_entry_older server/engine/src/worker/write/replay.rs \
   'Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),' \
   'Some(slot) if Some(slot) != ctx.topology.me() => { let _ = entry; self.request_read_repair(missed) }'
-mutant repair_left_to_leader repair/a_write_of_an_earlier_term engine/src/worker/write/replay.rs \
+mutant repair_left_to_leader repair/a_write_of_an_earlier_term server/engine/src/worker/write/replay.rs \
   'held.version.stamp == missed.version.stamp' \
   'held.version == missed.version'
-mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
+mutant fenced_is_not_offered repair/an_entry_older server/engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
-mutant late_repair_reply_read repair/a_replica_that_is_trusted engine/src/control/repair.rs \
+mutant late_repair_reply_read repair/a_replica_that_is_trusted server/engine/src/control/repair.rs \
   'CallKind::AntiEntropy(queried) if *queried == slot' \
   'CallKind::AntiEntropy(queried) if *queried == slot && false'
-mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repair.rs \
+mutant nothing_compared_after_a_heal repair/copies_that_differ server/engine/src/control/repair.rs \
   'pair.mark_all();' \
   'let _ = pair;' \
   'self.mark_hint_gaps(now, calls, effects);' \
   ''
 
 # Attempts of a write that was tried again.
-mutant late_attempts_ordered a_set_that_was_passed_over engine/src/worker/write/leader.rs \
+mutant late_attempts_ordered a_set_that_was_passed_over server/engine/src/worker/write/leader.rs \
   'if term.ballot > write.request.upto {' \
   'if false {'
-mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again engine/src/worker/write/leader.rs \
+mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again server/engine/src/worker/write/leader.rs \
   'if term.ballot <= write.request.above {' \
   'if false {'
 
 # Leases: who is told to fetch a value anew.
-mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
+mutant lease_not_marked rules/of_many_readers server/engine/src/cluster/mutation.rs \
   'let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };' \
   'let marks = item.marks;'
-mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
+mutant lease_answered_at_once leases server/engine/src/worker/write/replication.rs \
   'let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
   'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, Outcome::One(MutationOutcome::Item(_))) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
-mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
+mutant stale_lost_on_copy leases server/engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
-mutant won_lost_on_copy leases engine/src/replica/mod.rs \
+mutant won_lost_on_copy leases server/engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::WON); } let entry = &entry; let applied = match replicate.resend {'
-mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
+mutant stale_read_does_not_ask leases server/engine/src/worker/command/meta.rs \
   'call.takes_lease && involves_lease(item.marks)' \
   'false && involves_lease(item.marks)'
-mutant invalidated_stays_won leases engine/src/cluster/mutation.rs \
+mutant invalidated_stays_won leases server/engine/src/cluster/mutation.rs \
   'next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);' \
   'next.marks = next.marks.with(ItemMarks::STALE);'
-mutant gat_takes_leases leases engine/src/worker/command/mod.rs \
+mutant gat_takes_leases leases server/engine/src/worker/command/mod.rs \
   'Mutation::GetAndTouch(expiry), parent, None' \
   'Mutation::MetaGet(memring_protocol::message::GetMutation { expiry: Some(expiry), ..Default::default() }), parent, None'
-mutant loser_waits_for_itself retries/a_client_whose_lease engine/src/worker/write/retry.rs \
+mutant loser_waits_for_itself retries/a_client_whose_lease server/engine/src/worker/write/retry.rs \
   'return Resolution::InDoubt;' \
   'return Resolution::Run;'
-mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
+mutant deposed_lease_not_in_doubt leases server/engine/src/worker/write/replication.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
   'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, Outcome::One(MutationOutcome::Item(_))) =>'
-mutant invalidation_tried_again retries/an_invalidation_in_doubt engine/src/cluster/mutation.rs \
+mutant invalidation_tried_again retries/an_invalidation_in_doubt server/engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
 
 # Several rings: what crosses from one to another, and what a merge leaves.
-mutant gossip_crosses_rings sim/clusters_that engine/src/cluster/membership/identity.rs \
+mutant gossip_crosses_rings sim/clusters_that server/engine/src/cluster/membership/identity.rs \
   'tag.ring == self.tag.ring' \
   'true || tag.ring == self.tag.ring'
-mutant links_cross_rings sim/clusters_that engine/src/state/members/addresses.rs \
+mutant links_cross_rings sim/clusters_that server/engine/src/state/members/addresses.rs \
   '_ => Admission::Refused,' \
   '_ => Admission::Full,' \
   'known.is_none() || address.is_none() || known == address' \
   'known.is_none() || address.is_none() || true'
-mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
+mutant stale_names_are_trusted sim/clusters_that server/engine/src/cluster/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
-mutant a_merge_flushes_nothing sim/split_rings engine/src/control/merge.rs \
+mutant a_merge_flushes_nothing sim/split_rings server/engine/src/control/merge.rs \
   'if merge.flush == MergeFlush::Always {' \
   'if false {'
-mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split.rs \
+mutant an_empty_ring_remains sim/split_rings server/engine/src/cluster/membership/split.rs \
   '(side.has_writes, side.report.has_quorum' \
   '(false, side.report.has_quorum'
 
 # The ring: who founds it, who may change it, who is in it, where copies are while it changes.
-mutant founders_ask_nobody rules/of_two engine/src/cluster/ring/bootstrap.rs \
+mutant founders_ask_nobody rules/of_two server/engine/src/cluster/ring/bootstrap.rs \
   'founding.consenters.len() == founding.invited.len()' \
   'founding.consenters.len() <= founding.invited.len()'
-mutant minority_changes_the_ring rules/a_minority engine/src/cluster/ring/acceptor.rs \
+mutant minority_changes_the_ring rules/a_minority server/engine/src/cluster/ring/acceptor.rs \
   'voters / 2 + 1' \
   'voters / 2'
-mutant all_is_as_many_as_there_were rules/all_replicas_are engine/src/worker/write/mod.rs \
+mutant all_is_as_many_as_there_were rules/all_replicas_are server/engine/src/worker/write/mod.rs \
   'if level == Level::All && copies > 1 { COPIES_ALL }' \
   'if false && level == Level::All && copies > 1 { COPIES_ALL }'
-mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/replication.rs \
+mutant writes_pass_over_new_homes rules/a_write_during server/engine/src/worker/write/replication.rs \
   'Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))' \
   'Some(Quorum::for_writes(layout.replicas(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
-mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departure.rs \
+mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy server/engine/src/control/departure.rs \
   'let leaves_ring = self.is_leaving || (must_leave && !others.staying.is_empty());' \
   'let leaves_ring = self.is_leaving;'
-mutant stops_without_replacing reconfiguration/all_nodes_are_replaced engine/src/cluster/ring/next_move.rs \
+mutant stops_without_replacing reconfiguration/all_nodes_are_replaced server/engine/src/cluster/ring/next_move.rs \
   'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
-mutant drops_replica_without_all reconfiguration/no_replica_is_dropped engine/src/cluster/ring/next_move.rs \
+mutant drops_replica_without_all reconfiguration/no_replica_is_dropped server/engine/src/cluster/ring/next_move.rs \
   'let is_needed = |name: &NodeName| needs_all || *name == mover.name;' \
   'let is_needed = |name: &NodeName| *name == mover.name;'
-mutant stops_without_copies restarts/a_stop_waits_until engine/src/cluster/departure.rs \
+mutant stops_without_copies restarts/a_stop_waits_until server/engine/src/cluster/departure.rs \
   'let needed = needed_to_stop(replica_count);' \
   'let needed = 0;'
-mutant reads_pass_over_new_homes rules/no_read engine/src/worker/read/gather.rs \
+mutant reads_pass_over_new_homes rules/no_read server/engine/src/worker/read/gather.rs \
   'let next = layout.and_then(|layout| layout.next_replicas(partition));' \
   'let next = None;'
-mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/state.rs \
+mutant gone_at_once rules/a_member_that_is server/engine/src/cluster/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
-mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies/mod.rs \
+mutant leavers_copy_lost what_a_leaver_held server/engine/src/control/copies/mod.rs \
   'next.len() < replicas.len()' \
   'false'
-mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies/mod.rs \
+mutant dead_leaver_waited_for a_leaver_that_dies server/engine/src/control/copies/mod.rs \
   'vouchers_needed(replicas.len()) - usize::from(is_complete)' \
   'vouchers_needed(replicas.len())'
 
 # Forced removals and cancelled drains.
-mutant forced_ring_starts_empty removals/survivors_of engine/src/control/ring.rs \
+mutant forced_ring_starts_empty removals/survivors_of server/engine/src/control/ring.rs \
   'inherits_copies(before, &layout.config)' \
   'inherits_copies(before, &layout.config) && false'
-mutant earlier_release_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
+mutant earlier_release_cancels removals/a_leave_is server/engine/src/cluster/ring/cancel.rs \
   'if is_cancellation {' \
   'if is_cancellation && false {'
-mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
+mutant only_copy_cancels removals/a_leave_is server/engine/src/cluster/ring/cancel.rs \
   'config.replicas > 1 && promises == voters' \
   'promises == voters'
 
 # What must not come back.
-mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
+mutant copies_count_down_themselves rules/an_item_ends server/engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now, memring_protocol::entry::WallOffset(0)); } } let entry = &entry; let applied = match replicate.resend {'
-mutant tombstones_by_age rules/what_was_deleted_is_remembered store/src/shard/removal.rs \
+mutant tombstones_by_age rules/what_was_deleted_is_remembered server/store/src/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
-mutant tombstones_for_a_moment rules/what_was_deleted_does_not store/src/shard/removal.rs \
+mutant tombstones_for_a_moment rules/what_was_deleted_does_not server/store/src/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
-mutant expired_forgotten rules/what_has_expired store/src/shard/removal.rs \
+mutant expired_forgotten rules/what_has_expired server/store/src/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
-mutant outdated_copy_kept rules/who_returns engine/src/control/copies/mod.rs \
+mutant outdated_copy_kept rules/who_returns server/engine/src/control/copies/mod.rs \
   'RecoveryCause::Incomplete => (vouchers_needed(replicas.len()) - 1).max(1),' \
   'RecoveryCause::Incomplete => 0,'
-mutant sleeper_counts rules/who_returns engine/src/control/peers/isolation.rs \
+mutant sleeper_counts rules/who_returns server/engine/src/control/peers/isolation.rs \
   'limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL)' \
   'limit * 1000'
-mutant flush_not_told rules/what_was_flushed engine/src/control/peers/mod.rs \
+mutant flush_not_told rules/what_was_flushed server/engine/src/control/peers/mod.rs \
   'self.shared.flushes().merge(status.flush);' \
   ''
-mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted engine/src/worker/write/replay.rs \
+mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted server/engine/src/worker/write/replay.rs \
   'version.stamp.0.saturating_sub(1)' \
   'version.stamp.0.saturating_sub(0)'
 
-mutant inherited_hint_forgets hint_disk/a_hint_of_a_write engine/src/worker/write/replay.rs \
+mutant inherited_hint_forgets hint_disk/a_hint_of_a_write server/engine/src/worker/write/replay.rs \
   'if missed.inherited || !is_mine || promised > missed.version.ballot' \
   'if !is_mine || promised > missed.version.ballot'
-mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped engine/src/cluster/hints/log.rs \
+mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped server/engine/src/cluster/hints/log.rs \
   'self.unscanned = segments.iter()' \
   'self.unscanned = segments.iter().skip(1)'
 
 # A hint is no copy, and who has another ring config has no say.
-mutant hints_count_as_copies rules/a_hint engine/src/worker/write/replication.rs \
+mutant hints_count_as_copies rules/a_hint server/engine/src/worker/write/replication.rs \
   'ctx.shared.repair.keep_hint(from, &write.request.key, version);' \
   'ctx.shared.repair.keep_hint(from, &write.request.key, version); replication.quorum.yes(from);'
 
-mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
+mutant shares_change_at_once a_node_that_comes_back_with_another_weight server/engine/src/cluster/ring/change.rs \
   'member.standing = MemberStatus::Changing(share.clone());' \
   'member.share = share.clone();'
-mutant wrong_epoch_accepted rules/no_write engine/src/state/members/topology.rs \
+mutant wrong_epoch_accepted rules/no_write server/engine/src/state/members/topology.rs \
   'layout.config.epoch == epoch || previous.is_some_and(|previous| layout.has_same_replicas(previous, partition))' \
   'layout.config.epoch == epoch || previous.is_some()'
 
 # Order within a term.
-mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before engine/src/control/clocks.rs \
+mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before server/engine/src/control/clocks.rs \
   '!self.clocks.has_no_samples(now.mono) && (may_be_founder || self.has_waited_for_ring(now))' \
   'may_be_founder || is_member'
-mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clock.rs \
+mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond server/engine/src/clock.rs \
   'Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot))' \
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
 
 # Flushes: what they reach, and what must not come back.
-mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers/mod.rs \
+mutant flush_not_told_in_pings flush/a_flush_spreads server/engine/src/control/peers/mod.rs \
   'self.shared.flushes().merge(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
-mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/leader.rs \
+mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader server/engine/src/worker/write/leader.rs \
   'if !ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
-mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
+mutant unreachable_not_waited_for flush/a_counter_that_was_flushed server/engine/src/worker/command/flush.rs \
   'flush.acked.len() == flush.members ||' \
   'true ||'
-mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced store/src/flush/register.rs \
+mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced server/store/src/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'
-mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
+mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses server/engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
-mutant flushed_replica_is_witness rules/a_replica_that_has_flushed engine/src/replica/read.rs \
+mutant flushed_replica_is_witness rules/a_replica_that_has_flushed server/engine/src/replica/read.rs \
   'shared.store.replication().absence_mark(now, key)' \
   'shared.store.replication().eviction_mark(key.partition())'
-mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
+mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off server/engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'
-mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/flush_sync.rs \
+mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader server/engine/src/worker/write/flush_sync.rs \
   'ctx.shared.flushes().merge_page(&page);' \
   'ctx.shared.flushes().merge(page.flush);'
-mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \
+mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/engine/src/cluster/prefix_retention.rs \
   'if compared.is_none_or(|compared| compared <= batch.begins) {' \
   'if compared.is_none() || now <= batch.begins {'
-mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src/worker/command/flush_support.rs \
+mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node server/engine/src/worker/command/flush_support.rs \
   ' || self.reported.get(slot) == Some(&false)' \
   ''
 
 # Time: whose clock it is, and how it is followed.
-mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \
+mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
   'clock.start(base, effects);' \
   'let _ = base; clock.start(clock.wall_base(), effects);'
-mutant time_set_back clocks/a_nodes_time_never_runs_backwards engine/src/now.rs \
+mutant time_set_back clocks/a_nodes_time_never_runs_backwards server/engine/src/now.rs \
   'if base_ms >= shown {' \
   'if base_ms > 0 {'
-mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks engine/src/cluster/clocks.rs \
+mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks server/engine/src/cluster/clocks.rs \
   '(near * 2 > all.len())' \
   '(near > 0)'
 
 # Wrong clocks at a start.
-mutant own_clock_until_synchronized sim/wrong_clocks engine/src/control/clocks.rs \
+mutant own_clock_until_synchronized sim/wrong_clocks server/engine/src/control/clocks.rs \
   'let wall_base = clock.wall_base();' \
   'let wall_base = clock.wall_base(); clock.start(wall_base, effects);'
-mutant ring_begins_before_2025 sim/wrong_clocks engine/src/cluster/stop_time.rs \
+mutant ring_begins_before_2025 sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
   'UnixMillis(wall.0.saturating_add(lead_ms)).max(RING_TIME_MIN)' \
   'UnixMillis(wall.0.saturating_add(lead_ms))'
-mutant dropped_stamps_count sim/wrong_clocks engine/src/state/persistence/saved.rs \
+mutant dropped_stamps_count sim/wrong_clocks server/engine/src/state/persistence/saved.rs \
   'self.shared.lifecycle.set_saved_copies(self.saved);' \
   'self.shared.clock.observe(self.saved.latest); self.shared.lifecycle.set_saved_copies(self.saved);'
-mutant standalone_trusts_a_slow_clock sim/wrong_clocks engine/src/cluster/stop_time.rs \
+mutant standalone_trusts_a_slow_clock sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
   'check_not_ahead(self.wall(), wall, CLOCKS_BEHIND_MAX_MS)' \
   'Ok(())'
-mutant ring_begins_before_its_stop sim/wrong_clocks engine/src/cluster/stop_time.rs \
+mutant ring_begins_before_its_stop sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
   'stops.iter().copied().filter(is_near).fold(by_clocks, Ord::max)' \
   'stops.iter().copied().filter(is_near).fold(by_clocks, |time, _| time)'
-mutant future_file_drags_time sim/wrong_clocks engine/src/cluster/stop_time.rs \
+mutant future_file_drags_time sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
   'stop.0.saturating_sub(by_clocks.0) <= CLOCKS_BEHIND_MAX_MS' \
   'stop.0 > 0'
-mutant stop_not_checked_in_ring sim/wrong_clocks engine/src/control/restart.rs \
+mutant stop_not_checked_in_ring sim/wrong_clocks server/engine/src/control/restart.rs \
   'self.copies.drop_saved(error.into());' \
   'let _ = error;'
-mutant age_by_own_clock sim/wrong_clocks engine/src/state/persistence/header.rs \
+mutant age_by_own_clock sim/wrong_clocks server/engine/src/state/persistence/header.rs \
   'if let Some(stop) = self.alone_stop() {' \
   'crate::cluster::stop_time::StopTime::of_wall(self.written_at).check_age(wall, settings.remove_after)?; if let Some(stop) = self.alone_stop() {'
-mutant saved_stamps_stay_ahead sim/wrong_clocks engine/src/state/persistence/alone.rs \
+mutant saved_stamps_stay_ahead sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
   'stamp.min(Stamp(self.stamp_max.0 - covering as u64))' \
   'stamp.max(Stamp(covering as u64))'
-mutant saved_flush_happens_again sim/wrong_clocks engine/src/state/persistence/alone.rs \
+mutant saved_flush_happens_again sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
   '*at > done_until' \
   '*at > done_until || at.0 > 0'
-mutant early_dates_not_moved sim/wrong_clocks engine/src/state/persistence/alone.rs \
+mutant early_dates_not_moved sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
   'shift: WallOffset(time.lead_ms() as i64),' \
   'shift: WallOffset(0),'
-mutant merge_keeps_own_time sim/wrong_clocks engine/src/control/merge.rs \
+mutant merge_keeps_own_time sim/wrong_clocks server/engine/src/control/merge.rs \
   'self.time.forget_time(effects);' \
   'let _ = effects;'
-mutant merge_keeps_own_stamps wrong_clocks/a_node_that_returns_without engine/src/clock.rs \
+mutant merge_keeps_own_stamps wrong_clocks/a_node_that_returns_without server/engine/src/clock.rs \
   'self.latest.fetch_min(latest.0, Ordering::Relaxed);' \
   'let _ = latest;'
-mutant unknown_time_sees_a_ring wrong_clocks/a_worker_that_has_read engine/src/worker/mod.rs \
+mutant unknown_time_sees_a_ring wrong_clocks/a_worker_that_has_read server/engine/src/worker/mod.rs \
   'if now.has_cluster_time() {' \
   'if now.has_cluster_time() || now.mono.0 > 0 {'
-mutant old_files_are_waited_for wrong_clocks/the_age_of_a_file engine/src/control/restart.rs \
+mutant old_files_are_waited_for wrong_clocks/the_age_of_a_file server/engine/src/control/restart.rs \
   'if self.age == StopAge::Recent {' \
   'if true {'
 
 # Whom clients are sent to, and whom they wait for.
-mutant the_dead_are_listed statistics/the_list_of_nodes engine/src/report/discovery.rs \
+mutant the_dead_are_listed statistics/the_list_of_nodes server/engine/src/report/discovery.rs \
   'if !topology.is_up(member.slot) {' \
   'if false {'
-mutant stop_relies_on_silent_member reconfiguration/two_nodes_that_cannot engine/src/control/departure.rs \
+mutant stop_relies_on_silent_member reconfiguration/two_nodes_that_cannot server/engine/src/control/departure.rs \
   '!silent.contains(name)' \
   '!silent.contains(name) || true'
-mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure engine/src/cluster/membership/inbound.rs \
+mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure server/engine/src/cluster/membership/inbound.rs \
   'self.repeat_missed_failures(now, &mut output);' \
   'let _ = Self::repeat_missed_failures;'
-mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/calls.rs \
+mutant silent_peers_waited_for slowness/a_silent_peer server/engine/src/worker/runtime/calls.rs \
   '|open: &OpenCall| open.is_large ||' \
   '|open: &OpenCall| !open.is_large ||'
-mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/compare.rs \
+mutant batch_ignores_differences comparing/only_the_gets server/engine/src/worker/read/compare.rs \
   'self.gather(ctx, id, differing, None);' \
   'drop::<Vec<u16>>(differing);'
-mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
+mutant replica_confirms_any_version sim server/engine/src/replica/compare.rs \
   'is_access) == *version;' \
   'is_access).is_some() == version.is_some();'
-mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies engine/src/worker/write/apply.rs \
+mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies server/engine/src/worker/write/apply.rs \
   'let newest_at = self.ctx.shared.clock.latest();' \
   'self.ctx.shared.roles.end_change(&self.request.key); let newest_at = self.ctx.shared.clock.latest();'
 
-mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_a_new engine/src/worker/write/short.rs \
+mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_a_new server/engine/src/worker/write/short.rs \
   'fence: Some(version.ballot),' \
   'fence: None,'
 
-mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked engine/src/replica/read.rs \
+mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked server/engine/src/replica/read.rs \
   'shared.roles.note_consultation(key.partition());' \
   ''
 
-mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_after_the_leader_has_recovered engine/src/replica/delta.rs \
+mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_after_the_leader_has_recovered server/engine/src/replica/delta.rs \
   'shared.roles.note_consultation(partition);' \
   ''
 
 # Comparisons after a replica is gone.
-mutant failure_starts_no_repair repair/the_last_writes engine/src/control/repair.rs \
+mutant failure_starts_no_repair repair/the_last_writes server/engine/src/control/repair.rs \
   'self.mark_partitions_of_failed(&topology);' \
   ''
-mutant move_starts_no_repair repair/partitions_are_compared engine/src/control/repair.rs \
+mutant move_starts_no_repair repair/partitions_are_compared server/engine/src/control/repair.rs \
   'layout.next_replicas(*partition).is_some()' \
   'false'
 
 # The fast path and the other entry points.
-mutant local_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/mod.rs \
+mutant local_miss_is_final entry_points/a_local_miss server/engine/src/worker/fast_path/mod.rs \
   'ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {' \
   'ItemLookup::Absent => {'
-mutant local_binary_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/binary.rs \
+mutant local_binary_miss_is_final entry_points/a_local_miss server/engine/src/worker/fast_path/binary.rs \
   'ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {' \
   'ItemLookup::Absent => {'
-mutant local_meta_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/meta.rs \
+mutant local_meta_miss_is_final entry_points/a_local_miss server/engine/src/worker/fast_path/meta.rs \
   'ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,' \
   'ItemLookup::Absent if false => None,'
-mutant fast_get_reads_any_copy sim engine/src/worker/fast_path/mod.rs \
+mutant fast_get_reads_any_copy sim server/engine/src/worker/fast_path/mod.rs \
   'if !self.shared.can_read_locally(self.topology, key, get.level) {' \
   'if false {'
-mutant fast_binary_get_reads_any_copy sim engine/src/worker/fast_path/binary.rs \
+mutant fast_binary_get_reads_any_copy sim server/engine/src/worker/fast_path/binary.rs \
   'if !self.shared.can_read_locally(self.topology, key, Some(level)) {' \
   'if false {'
-mutant fast_meta_get_reads_any_copy sim engine/src/worker/fast_path/meta.rs \
+mutant fast_meta_get_reads_any_copy sim server/engine/src/worker/fast_path/meta.rs \
   'if !self.shared.can_read_locally(self.topology, key, Some(level)) {' \
   'if false {'
-mutant multi_get_has_level_of_first_key sim engine/src/worker/fast_path/mod.rs \
+mutant multi_get_has_level_of_first_key sim server/engine/src/worker/fast_path/mod.rs \
   'let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();' \
   'let has_one_level = true;'
-mutant fast_set_on_copy_that_slept entry_points/a_node_that_was_removed engine/src/worker/fast_path/mod.rs \
+mutant fast_set_on_copy_that_slept entry_points/a_node_that_was_removed server/engine/src/worker/fast_path/mod.rs \
   '&& self.shared.counts_in_quorum(topology, partition);' \
   '&& true;'
-mutant fast_set_ignores_new_ring entry_points/a_worker_that_is_preempted engine/src/worker/fast_path/mod.rs \
+mutant fast_set_ignores_new_ring entry_points/a_worker_that_is_preempted server/engine/src/worker/fast_path/mod.rs \
   'if !self.shared.topologies.is_current(topology) {' \
   'if false {'
-mutant fast_set_ignores_move sim/the_only_copy engine/src/worker/fast_path/mod.rs \
+mutant fast_set_ignores_move sim/the_only_copy server/engine/src/worker/fast_path/mod.rs \
   'layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()' \
   'layout.replicas(partition) == [me]'
-mutant multi_get_ignores_differences sim engine/src/worker/read/compare.rs \
+mutant multi_get_ignores_differences sim server/engine/src/worker/read/compare.rs \
   'self.gather(ctx, id, differing, None);' \
   'drop::<Vec<u16>>(differing);'
-mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
+mutant multi_get_trusts_a_refusal sim server/engine/src/worker/read/compare.rs \
   '_ => self.gather(ctx, id, rows.clone(), Some(replica)),' \
   '_ => {}'
-mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
+mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum server/engine/src/worker/mod.rs \
   'start_long_get(ctx, ticket, keys, *with_cas);' \
   'start_long_get(ctx, ticket, keys, false);'
-mutant declined_batch_is_dropped entry_points/a_long_get_of_large engine/src/worker/request/long_get.rs \
+mutant declined_batch_is_dropped entry_points/a_long_get_of_large server/engine/src/worker/request/long_get.rs \
   'return Ok(false);' \
   'let _ = ();'
-mutant large_value_is_cut sim engine/src/worker/runtime/context.rs \
+mutant large_value_is_cut sim server/engine/src/worker/runtime/context.rs \
   'Some(frame) => frame.slice_ref(value),' \
   'Some(frame) => frame.slice_ref(&value[..value.len() - 1]),'
 
@@ -615,514 +615,514 @@ mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
   'if true {'
 
 # Faults that single seeds have found.
-mutant former_replica_resends single_copy/ engine/src/worker/write/replication.rs \
+mutant former_replica_resends single_copy/ server/engine/src/worker/write/replication.rs \
   'if successor.is_some() && !replication.answered {' \
   'if false {'
-mutant delete_ignores_ended_move single_copy/a_delete engine/src/worker/write/unordered.rs \
+mutant delete_ignores_ended_move single_copy/a_delete server/engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \
   'may_be_copied'
-mutant paused_replica_not_notified repair/a_paused_replica engine/src/control/repair.rs \
+mutant paused_replica_not_notified repair/a_paused_replica server/engine/src/control/repair.rs \
   'self.to_notify_on_return.insert(slot);' \
   'let _ = slot;'
-mutant confirming_leader_is_no_author repair/a_version_that_another engine/src/replica/anti_entropy.rs \
+mutant confirming_leader_is_no_author repair/a_version_that_another server/engine/src/replica/anti_entropy.rs \
   'let authors = [Some(version.stamp.slot()), version.ballot.holder()];' \
   'let authors = [Some(version.stamp.slot())];'
-mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/retry.rs \
+mutant retried_touch_reports_a_miss a_touch_that_took_effect server/engine/src/worker/write/retry.rs \
   'Mutation::Touch(_) => MutationOutcome::Touched,' \
   'Mutation::Touch(_) => return Resolution::Run,'
-mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not engine/src/control/copies/mod.rs \
+mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not server/engine/src/control/copies/mod.rs \
   '(becomes_keeper && has_source())' \
   'becomes_keeper'
-mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected engine/src/worker/write/mod.rs \
+mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected server/engine/src/worker/write/mod.rs \
   'write.redirects.wrapping_add(1)' \
   'write.redirects.saturating_add(1)'
 mutant eviction_mark_ignores_ballots evictions/a_late_stamp protocol/src/version.rs \
   '(self.stamp >= version.stamp || self.ballot > version.ballot)' \
   'self.stamp >= version.stamp'
-mutant no_admission overload/a_saturated_network engine/src/worker/request/window.rs \
+mutant no_admission overload/a_saturated_network server/engine/src/worker/request/window.rs \
   'if bytes < limit_bytes {' \
   'if bytes < limit_bytes || true {'
-mutant old_requests_hold_window overload/requests_that_wait engine/src/worker/request/window.rs \
+mutant old_requests_hold_window overload/requests_that_wait server/engine/src/worker/request/window.rs \
   '!self.is_congested &&' \
   'false &&'
-mutant distance_is_congestion overload/distance_between engine/src/cluster/health/mod.rs \
+mutant distance_is_congestion overload/distance_between server/engine/src/cluster/health/mod.rs \
   '2 * self.round_trip_us + QUEUED_US' \
   '0 * self.round_trip_us + QUEUED_US'
-mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/runtime/context.rs \
+mutant unbounded_lag overload/at_level_one_a_slow server/engine/src/worker/runtime/context.rs \
   '!self.calls.is_lagging(slot)' \
   'true'
-mutant busy_replica_asked_again overload/a_busy_replica engine/src/worker/read/compare.rs \
+mutant busy_replica_asked_again overload/a_busy_replica server/engine/src/worker/read/compare.rs \
   '&& waited < BUSY_WAIT_MAX' \
   '&& waited < BUSY_WAIT_MAX && false'
-mutant retries_without_budget overload/retries_slow_down engine/src/worker/write/mod.rs \
+mutant retries_without_budget overload/retries_slow_down server/engine/src/worker/write/mod.rs \
   'self.retries.spend()' \
   'true'
-mutant transfer_does_not_drain overload/a_transfer_waits engine/src/control/leader_transfer.rs \
+mutant transfer_does_not_drain overload/a_transfer_waits server/engine/src/control/leader_transfer.rs \
   'if is_drained &&' \
   'if (is_drained || true) &&' \
   'if !self.receivers.is_empty() {' \
   'if false {'
-mutant transfer_ignores_short_writes overload/a_transfer_waits engine/src/state/members/measurements.rs \
+mutant transfer_ignores_short_writes overload/a_transfer_waits server/engine/src/state/members/measurements.rs \
   'sent_at > time.0 ||' \
   'true || sent_at > time.0 ||'
-mutant transfer_on_one_objection overload/leadership_does_not engine/src/cluster/leadership.rs \
+mutant transfer_on_one_objection overload/leadership_does_not server/engine/src/cluster/leadership.rs \
   '>= majority(replicas.len())' \
   '>= 1'
-mutant transfer_flaps overload/leadership_does_not engine/src/cluster/leadership.rs \
+mutant transfer_flaps overload/leadership_does_not server/engine/src/cluster/leadership.rs \
   'self.relapses.saturating_add(1)' \
   '0'
 
 # Partial failures.
-mutant absence_ends_unreachable partial_failures/a_node_that_gossip engine/src/cluster/health/record.rs \
+mutant absence_ends_unreachable partial_failures/a_node_that_gossip server/engine/src/cluster/health/record.rs \
   'if self.verdict() != Verdict::Unreachable {' \
   'if true {'
-mutant heard_leader_deposed partial_failures/a_leader_that engine/src/worker/write/pre_vote.rs \
+mutant heard_leader_deposed partial_failures/a_leader_that server/engine/src/worker/write/pre_vote.rs \
   'let hears_leader = is_current &&' \
   'let hears_leader = false && is_current &&'
-mutant hopeless_write_retried partial_failures/without_a_quorum engine/src/worker/write/mod.rs \
+mutant hopeless_write_retried partial_failures/without_a_quorum server/engine/src/worker/write/mod.rs \
   'if has_no_destination(ctx, write) {' \
   'if false {'
-mutant survivor_stops_serving partial_failures/at_level_one_a_survivor engine/src/control/copies/mod.rs \
+mutant survivor_stops_serving partial_failures/at_level_one_a_survivor server/engine/src/control/copies/mod.rs \
   'set_unverified(partition, true)' \
   'set_unverified(partition, false)'
 
 # Eviction that does not see what is in use.
-mutant failed_add_is_no_use uses/every_kind engine/src/worker/write/apply.rs \
+mutant failed_add_is_no_use uses/every_kind server/engine/src/worker/write/apply.rs \
   'held.note_use();' \
   ''
-mutant failed_add_unseen_by_replicas uses/every_kind engine/src/replica/mod.rs \
+mutant failed_add_unseen_by_replicas uses/every_kind server/engine/src/replica/mod.rs \
   'store.record_use(key);' \
   ''
-mutant writes_unseen_by_replicas uses/every_kind store/src/shard/write.rs \
+mutant writes_unseen_by_replicas uses/every_kind server/store/src/shard/write.rs \
   'self.record_use(current.addr);' \
   'let _ = current;'
-mutant losses_ignored uses/jobs_that store/src/policy/losses.rs \
+mutant losses_ignored uses/jobs_that server/store/src/policy/losses.rs \
   'level > threshold' \
   'level < 0'
-mutant served_miss_is_a_loss uses/a_miss_is_no_loss engine/src/worker/read/gather.rs \
+mutant served_miss_is_a_loss uses/a_miss_is_no_loss server/engine/src/worker/read/gather.rs \
   'if op.has_missed() && self.is_access {' \
   'if !self.is_access {'
 
 # Planned operations that lose values.
-mutant keeper_asks_one_source sim/no_planned_operation engine/src/control/copies/mod.rs \
+mutant keeper_asks_one_source sim/no_planned_operation server/engine/src/control/copies/mod.rs \
   'if self.shared.keepers.has_spares() || is_isolated {' \
   'if is_isolated {'
-mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values engine/src/control/copies/mod.rs \
+mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values server/engine/src/control/copies/mod.rs \
   'Some(slot) == me || topology.is_up(slot)' \
   'Some(slot) == me || true'
-mutant restarted_keeper_trusted sim/no_planned_operation store/src/shard/spares.rs \
+mutant restarted_keeper_trusted sim/no_planned_operation server/store/src/shard/spares.rs \
   'record.stamp() > ranks.restarted_at' \
   '(true || record.stamp() > ranks.restarted_at)'
-mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands store/src/shard/export.rs \
+mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands server/store/src/shard/export.rs \
   'record.is_on_disk_only() ||' \
   'false ||'
-mutant saved_values_stay cold_replicas/values_that_their store/src/replication/ranks.rs \
+mutant saved_values_stay cold_replicas/values_that_their server/store/src/replication/ranks.rs \
   'stamp <= self.saved_until' \
   'false && stamp <= self.saved_until'
-mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full store/src/shard/witnesses.rs \
+mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full server/store/src/shard/witnesses.rs \
   'was_read || is_within_part' \
   'was_read || (false && is_within_part)'
-mutant recovered_spares_evict cold_replicas/a_further_copy store/src/shard/witnesses.rs \
+mutant recovered_spares_evict cold_replicas/a_further_copy server/store/src/shard/witnesses.rs \
   '&& popularity.frequency == 0' \
   '&& false'
-mutant saved_spares_stay cold_replicas/saved_spare_copies engine/src/control/copies/receive.rs \
+mutant saved_spares_stay cold_replicas/saved_spare_copies server/engine/src/control/copies/receive.rs \
   'self.release_saved_spares(from, partition, &shared);' \
   ''
-mutant copies_change_at_once cold_replicas/the_number_of_copies engine/src/cluster/ring/next_move.rs \
+mutant copies_change_at_once cold_replicas/the_number_of_copies server/engine/src/cluster/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'
-mutant all_nodes_found planned_stops/a_cluster_whose_nodes engine/src/cluster/ring/founders.rs \
+mutant all_nodes_found planned_stops/a_cluster_whose_nodes server/engine/src/cluster/ring/founders.rs \
   'present.contains(name)' \
   'true || present.contains(name)'
-mutant late_members_not_awaited planned_stops/a_cluster_waits_for engine/src/cluster/restart.rs \
+mutant late_members_not_awaited planned_stops/a_cluster_waits_for server/engine/src/cluster/restart.rs \
   'now < until' \
   'false && now < until'
-mutant late_member_left_out planned_stops/a_member_that_comes engine/src/cluster/restart.rs \
+mutant late_member_left_out planned_stops/a_member_that_comes server/engine/src/cluster/restart.rs \
   '!absent.is_empty() &&' \
   'false &&'
-mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer engine/src/cluster/loading.rs \
+mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer server/engine/src/cluster/loading.rs \
   'self.0.insert(name, LoadingNode { percent, changed_at: now, steps });' \
   ''
-mutant lone_node_recovers planned_stops/a_lone_node engine/src/control/peers/isolation.rs \
+mutant lone_node_recovers planned_stops/a_lone_node server/engine/src/control/peers/isolation.rs \
   'ring_members(&self.shared.topology()).len() <= 1' \
   'false'
 
 # Witness records without keys.
-mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring store/src/records/table.rs \
+mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring server/store/src/records/table.rs \
   'self.record(*addr).has_key(key.as_bytes())' \
   '(self.record(*addr).has_key(key.as_bytes()) || true)'
-mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring store/src/shard/keyless.rs \
+mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring server/store/src/shard/keyless.rs \
   'self.record(addr).has_key(key.as_bytes())' \
   'true'
-mutant flush_forgets_colliding collisions/an_old_value_stays_gone store/src/shard/removal.rs \
+mutant flush_forgets_colliding collisions/an_old_value_stays_gone server/store/src/shard/removal.rs \
   'self.table.put_witness(witness);' \
   'let _ = witness;'
-mutant late_entry_replaces_witness witness_records/a_late_write store/src/shard/write.rs \
+mutant late_entry_replaces_witness witness_records/a_late_write server/store/src/shard/write.rs \
   'TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),' \
   'TokenEntry::MaybeKeyless => None,'
-mutant evictions_not_announced witness_records/records_go_when store/src/shard/eviction/evict.rs \
+mutant evictions_not_announced witness_records/records_go_when server/store/src/shard/eviction/evict.rs \
   'self.announce_eviction(addr);' \
   ''
-mutant notice_ignores_version witness_records/a_late_notice store/src/shard/witness_removal.rs \
+mutant notice_ignores_version witness_records/a_late_notice server/store/src/shard/witness_removal.rs \
   'witness.version <= upto' \
   '(witness.version <= upto || true)'
-mutant repair_keeps_own_witnesses witness_records/repair_removes engine/src/replica/anti_entropy.rs \
+mutant repair_keeps_own_witnesses witness_records/repair_removes server/engine/src/replica/anti_entropy.rs \
   'keeper == Some(sender)' \
   'false'
-mutant repair_repeats_no_notice witness_records/repair_removes engine/src/replica/anti_entropy.rs \
+mutant repair_repeats_no_notice witness_records/repair_removes server/engine/src/replica/anti_entropy.rs \
   'keeper == topology.me()' \
   'false'
-mutant outdated_outlives_witness witness_records/repair_ends engine/src/replica/anti_entropy.rs \
+mutant outdated_outlives_witness witness_records/repair_ends server/engine/src/replica/anti_entropy.rs \
   'queued.announced > 0' \
   'false'
-mutant any_history_is_clean large_partitions/repair_scans engine/src/cluster/repair/replies.rs \
+mutant any_history_is_clean large_partitions/repair_scans server/engine/src/cluster/repair/replies.rs \
   'offset.is_some() && offset == state.clean_offset' \
   'offset.is_some()'
-mutant no_history_is_clean large_partitions/repair_scans engine/src/cluster/repair/replies.rs \
+mutant no_history_is_clean large_partitions/repair_scans server/engine/src/cluster/repair/replies.rs \
   '!state.has_differed || has_same_writes' \
   '!state.has_differed'
-mutant unproven_stay_after_one_step large_partitions/a_recovered_copy engine/src/control/copies/completion.rs \
+mutant unproven_stay_after_one_step large_partitions/a_recovered_copy server/engine/src/control/copies/completion.rs \
   '!self.drop_unproven(&recovered, &budget)' \
   '(!self.drop_unproven(&recovered, &budget) && false)'
-mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks engine/src/control/copies/mod.rs \
+mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks server/engine/src/control/copies/mod.rs \
   'self.awaits_ranks = self.shared.keepers.has_spares();' \
   ''
-mutant steps_have_no_budget large_partitions/a_partition_moves store/src/scan.rs \
+mutant steps_have_no_budget large_partitions/a_partition_moves server/store/src/scan.rs \
   'self.meter.total() >= self.until' \
   'false'
-mutant dead_witnesses_stay witness_records/records_go_after store/src/shard/sweep.rs \
+mutant dead_witnesses_stay witness_records/records_go_after server/store/src/shard/sweep.rs \
   'self.witness_remover().sweep(ctx);' \
   ''
-mutant witnesses_of_lost_values_stay witness_records/the_records_of_values store/src/shard/spares.rs \
+mutant witnesses_of_lost_values_stay witness_records/the_records_of_values server/store/src/shard/spares.rs \
   'search_lost_values(ranks.is_calm)' \
   'search_lost_values(false)'
-mutant witness_verifies_flushed witness_records/a_record_does_not_bring store/src/operations/unverified.rs \
+mutant witness_verifies_flushed witness_records/a_record_does_not_bring server/store/src/operations/unverified.rs \
   'if !may_be_flushed {' \
   'if !may_be_flushed || true {'
-mutant expired_witness_no_tombstone witness_records/an_expired_record store/src/shard/current.rs \
+mutant expired_witness_no_tombstone witness_records/an_expired_record server/store/src/shard/current.rs \
   'self.keyless == Some(KeylessRole::Tombstone)' \
   'false'
-mutant expired_witness_goes_early witness_records/an_expired_record store/src/shard/witness_removal.rs \
+mutant expired_witness_goes_early witness_records/an_expired_record server/store/src/shard/witness_removal.rs \
   'stamp <= self.watermarks.settled(partition)' \
   'true'
-mutant expired_witness_no_mark witness_records/an_expired_record store/src/shard/witness_removal.rs \
+mutant expired_witness_no_mark witness_records/an_expired_record server/store/src/shard/witness_removal.rs \
   'self.discard(*token);' \
   'self.table.remove_witness(*token);'
 
 # Partial entries and merged writes.
-mutant partial_on_any_base partial_entries/a_replica_with_another store/src/shard/partial.rs \
+mutant partial_on_any_base partial_entries/a_replica_with_another server/store/src/shard/partial.rs \
   'value.base.is_some() && stored == value.base' \
   'value.base.is_some()'
-mutant partial_not_fenced partial_entries/a_replaced_leader store/src/shard/partial.rs \
+mutant partial_not_fenced partial_entries/a_replaced_leader server/store/src/shard/partial.rs \
   'return Some(ApplyOutcome::Fenced(promised));' \
   'let _ = promised;'
-mutant refused_partial_counts partial_entries/a_failed_add_brings engine/src/worker/write/replication.rs \
+mutant refused_partial_counts partial_entries/a_failed_add_brings server/engine/src/worker/write/replication.rs \
   'self.send_complete(ctx, id, from)' \
   'self.on_acknowledgement(ctx, id, from, Acknowledgement::Held { synced: true })'
-mutant restore_by_witness partial_entries/a_failed_add_restores store/src/shard/partial.rs \
+mutant restore_by_witness partial_entries/a_failed_add_restores server/store/src/shard/partial.rs \
   'stored.is_none() && as_of != entry.version.stamp' \
   'false'
-mutant witness_despite_free_memory partial_entries/a_replica_with_free store/src/shard/partial.rs \
+mutant witness_despite_free_memory partial_entries/a_replica_with_free server/store/src/shard/partial.rs \
   '(is_hot || self.has_space_for_spares())' \
   'is_hot'
-mutant witness_without_keeper partial_entries/a_replica_that_cannot store/src/shard/partial.rs \
+mutant witness_without_keeper partial_entries/a_replica_that_cannot server/store/src/shard/partial.rs \
   '!self.may_do_without_value(key, entry.version)' \
   'false'
-mutant witness_counts_as_value partial_entries/a_write_with_two engine/src/worker/write/omission.rs \
+mutant witness_counts_as_value partial_entries/a_write_with_two server/engine/src/worker/write/omission.rs \
   'keepers.min(copies)' \
   '1'
-mutant absent_keeper_not_replaced partial_entries/the_next_replica engine/src/worker/write/omission.rs \
+mutant absent_keeper_not_replaced partial_entries/the_next_replica server/engine/src/worker/write/omission.rs \
   'ctx.accepts_writes(*slot)' \
   'ctx.topology.is_up(*slot)'
-mutant first_delete_merged_into_set merged_writes/every_pipeline engine/src/worker/command/write_queue.rs \
+mutant first_delete_merged_into_set merged_writes/every_pipeline server/engine/src/worker/command/write_queue.rs \
   'if first.value_len().is_some() {' \
   'if true {'
-mutant expired_set_merged merged_writes/every_pipeline engine/src/worker/command/write_queue.rs \
+mutant expired_set_merged merged_writes/every_pipeline server/engine/src/worker/command/write_queue.rs \
   '&& !is_expired(write)' \
   '&& (true || !is_expired(write))'
-mutant refused_set_stands_for_others merged_writes/the_writes_run engine/src/worker/command/mod.rs \
+mutant refused_set_stands_for_others merged_writes/the_writes_run server/engine/src/worker/command/mod.rs \
   'queue.stop_merging();' \
   'answer_merged(ctx, queue.take_ended(), &end);'
-mutant gathered_keys_end_the_get comparing/a_get_with_a_remote engine/src/worker/read/compare.rs \
+mutant gathered_keys_end_the_get comparing/a_get_with_a_remote server/engine/src/worker/read/compare.rs \
   'gets.waiting += 1;' \
   'gets.waiting += 0;'
 
 # Sets and deletes at level one that bypass the leader.
-mutant level_one_not_redirected own_writes/a_touch_does_not_undo engine/src/worker/write/leader.rs \
+mutant level_one_not_redirected own_writes/a_touch_does_not_undo server/engine/src/worker/write/leader.rs \
   'if write.request.prefers_leader' \
   'if false'
-mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo engine/src/worker/write/target.rs \
+mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo server/engine/src/worker/write/target.rs \
   'holder.filter(|slot| usable(*slot))' \
   'holder.filter(|slot| usable(*slot) && !(is_unordered(write) && is_slow(*slot)))'
 
 # Each write takes effect once.
-mutant voided_set_repeated short_writes/a_set_that_a_lookup engine/src/worker/write/mod.rs \
+mutant voided_set_repeated short_writes/a_set_that_a_lookup server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/attempt.rs \
+mutant lost_write_repeated retries/a_retried_delete server/engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
-mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds engine/src/worker/write/apply.rs \
+mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds server/engine/src/worker/write/apply.rs \
   'change == KeyChange::Keep && may_have_attempt' \
   'change == KeyChange::Keep && may_have_attempt && request.retry.is_none()'
-mutant voided_set_in_seeds sim engine/src/worker/write/mod.rs \
+mutant voided_set_in_seeds sim server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_in_seeds sim engine/src/worker/write/attempt.rs \
+mutant lost_write_in_seeds sim server/engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
-mutant voided_set_in_races races/a_set engine/src/worker/write/mod.rs \
+mutant voided_set_in_races races/a_set server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_in_races races/a_set engine/src/worker/write/attempt.rs \
+mutant lost_write_in_races races/a_set server/engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
-mutant lineage_not_kept short_writes/a_voided_set_succeeds engine/src/state/copies/lineage.rs \
+mutant lineage_not_kept short_writes/a_voided_set_succeeds server/engine/src/state/copies/lineage.rs \
   'self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage })' \
   'drop((token, stamp, lineage))'
-mutant lineage_not_fetched retries/a_retried_set_leaves engine/src/worker/write/retry.rs \
+mutant lineage_not_fetched retries/a_retried_set_leaves server/engine/src/worker/write/retry.rs \
   '=> Resolution::NeedsLineage,' \
   '=> Resolution::InDoubt,'
-mutant unrecorded_is_unapplied retries/a_retry_that_cannot engine/src/worker/write/retry.rs \
+mutant unrecorded_is_unapplied retries/a_retry_that_cannot server/engine/src/worker/write/retry.rs \
   '=> Resolution::NeedsLineage,' \
   '=> Resolution::Run,'
-mutant evicted_is_unapplied retries/a_retried_set_does_not_return_after_its engine/src/worker/write/retry.rs \
+mutant evicted_is_unapplied retries/a_retried_set_does_not_return_after_its server/engine/src/worker/write/retry.rs \
   '=> self.after_eviction(ctx),' \
   '=> Resolution::Run,'
-mutant evicted_set_gets_new_token retries/a_retried_set_whose_item engine/src/worker/write/retry.rs \
+mutant evicted_set_gets_new_token retries/a_retried_set_whose_item server/engine/src/worker/write/retry.rs \
   'self.fetched.is_none_or(|fetched| fetched.pending > 0)' \
   'false'
-mutant flushed_is_unapplied retries/a_retried_set_does_not_return_after_a_flush engine/src/worker/write/retry.rs \
+mutant flushed_is_unapplied retries/a_retried_set_does_not_return_after_a_flush server/engine/src/worker/write/retry.rs \
   'match (ancestor, ordered) {' \
   'match (ancestor, ordered) { _ if is_flushed => Resolution::Run,'
 
 # A lookup beside writes in flight.
-mutant neighbour_spoils_lookup evictions/an_item_on_a_majority engine/src/state/copies/roles.rs \
+mutant neighbour_spoils_lookup evictions/an_item_on_a_majority server/engine/src/state/copies/roles.rs \
   'counters.any(' \
   'counters.all('
-mutant spoiled_lookup_used evictions/a_lookup_waits engine/src/worker/write/certainty.rs \
+mutant spoiled_lookup_used evictions/a_lookup_waits server/engine/src/worker/write/certainty.rs \
   'self.repeats >= REPEATS_MAX' \
   'true'
 
 # Every request is answered in time.
-mutant flush_unanswered_at_drain deadlines/a_flush engine/src/worker/command/flush.rs \
+mutant flush_unanswered_at_drain deadlines/a_flush server/engine/src/worker/command/flush.rs \
   'return self.refuse_flush(ctx, id, "this node has left the ring; flush through another".to_owned());' \
   'return;'
-mutant wait_not_counted deadlines/queued_writes engine/src/worker/write/mod.rs \
+mutant wait_not_counted deadlines/queued_writes server/engine/src/worker/write/mod.rs \
   'ANSWER_TIMEOUT.saturating_sub(waited)' \
   'ANSWER_TIMEOUT'
 
 # Batches.
-mutant retried_batch_applied_twice batches/a_retried_batch_that_has engine/src/worker/write/apply.rs \
+mutant retried_batch_applied_twice batches/a_retried_batch_that_has server/engine/src/worker/write/apply.rs \
   'let is_retry = request.retry.is_some();' \
   'let is_retry = request.retry.is_some() && request.mutations.one().is_some();'
-mutant batch_shares_cas_token batches/each_change engine/src/cluster/batch.rs \
+mutant batch_shares_cas_token batches/each_change server/engine/src/cluster/batch.rs \
   'self.mutations.len() - 1 - index' \
   '0'
-mutant batch_beside_older_release batches/nothing_is_batched engine/src/worker/write/batch.rs \
+mutant batch_beside_older_release batches/nothing_is_batched server/engine/src/worker/write/batch.rs \
   'Features::BATCHES' \
   'Features::NONE'
 
 # The order on a connection.
-mutant quiet_write_overtaken connection_order/no_write engine/src/worker/request/pipeline.rs \
+mutant quiet_write_overtaken connection_order/no_write server/engine/src/worker/request/pipeline.rs \
   'Some(quiet) != later.quiet_write()' \
   'Some(quiet) != later.quiet_write() && false'
-mutant merged_write_overtakes connection_order/no_write engine/src/worker/request/pipeline.rs \
+mutant merged_write_overtakes connection_order/no_write server/engine/src/worker/request/pipeline.rs \
   'let holds_back = is_other_quiet_write(earlier, footprint) ||' \
   'let holds_back = false ||'
-mutant fence_ignored connection_order/no_write engine/src/worker/request/footprint.rs \
+mutant fence_ignored connection_order/no_write server/engine/src/worker/request/footprint.rs \
   'Command::MetaNoop => Self::Fence' \
   'Command::MetaNoop => Self::Nothing'
-mutant quiet_opcode_ignored connection_order/no_write engine/src/worker/request/footprint.rs \
+mutant quiet_opcode_ignored connection_order/no_write server/engine/src/worker/request/footprint.rs \
   '|| has_quiet_opcode()' \
   ''
 
 # Cluster time does not drift.
-mutant delayed_sample_followed clocks/hangs_beside engine/src/cluster/clocks.rs \
+mutant delayed_sample_followed clocks/hangs_beside server/engine/src/cluster/clocks.rs \
   'sample.nearest(sample.base_ms, own)' \
   'sample.base_ms'
-mutant shared_error_stays clocks/an_error_that_all engine/src/control/clocks.rs \
+mutant shared_error_stays clocks/an_error_that_all server/engine/src/control/clocks.rs \
   'clock.slew(now.mono, &self.clocks, shared, effects);' \
   ''
-mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time engine/src/cluster/clocks.rs \
+mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time server/engine/src/cluster/clocks.rs \
   'new_ring_time(wall, leads_ms, &self.stops)' \
   'new_ring_time(wall, leads_ms.take(0), &self.stops)'
 
 # Saved items are kept, and are never outdated.
-mutant later_run_ignored planned_stops/nodes_that_return engine/src/cluster/runs.rs \
+mutant later_run_ignored planned_stops/nodes_that_return server/engine/src/cluster/runs.rs \
   'is_comparable && seen_at > stopped_at' \
   'is_comparable && false'
-mutant later_run_ignored_in_seeds sim/nothing_returns engine/src/cluster/runs.rs \
+mutant later_run_ignored_in_seeds sim/nothing_returns server/engine/src/cluster/runs.rs \
   'is_comparable && seen_at > stopped_at' \
   'is_comparable && false'
-mutant running_ring_not_asked planned_stops/a_running_ring engine/src/cluster/runs.rs \
+mutant running_ring_not_asked planned_stops/a_running_ring server/engine/src/cluster/runs.rs \
   '.chain(&report.seen_since)' \
   ''
-mutant earlier_ring_is_foreign planned_stops/one_file_of engine/src/cluster/runs.rs \
+mutant earlier_ring_is_foreign planned_stops/one_file_of server/engine/src/cluster/runs.rs \
   ' || seen.earlier_rings.contains(&config.ring_id)' \
   ''
-mutant unused_copies_not_saved planned_stops/nodes_that_are_stopped engine/src/control/copies/planned_stop.rs \
+mutant unused_copies_not_saved planned_stops/nodes_that_are_stopped server/engine/src/control/copies/planned_stop.rs \
   'self.saved.unused().cloned()' \
   'None'
-mutant stop_before_confirmation planned_stops/a_stop_right_after engine/src/control/operator.rs \
+mutant stop_before_confirmation planned_stops/a_stop_right_after server/engine/src/control/operator.rs \
   'self.departure.wait_for_confirmation(now);' \
   ''
-mutant founders_given_up planned_stops/founders_that_hang engine/src/control/inquiry.rs \
+mutant founders_given_up planned_stops/founders_that_hang server/engine/src/control/inquiry.rs \
   'if awaits_founder =>' \
   'if false && awaits_founder =>'
-mutant new_ring_begins_earlier planned_stops/clocks_that_are_set engine/src/cluster/stop_time.rs \
+mutant new_ring_begins_earlier planned_stops/clocks_that_are_set server/engine/src/cluster/stop_time.rs \
   '.fold(by_clocks, Ord::max)' \
   '.fold(by_clocks, |time, _| time)'
-mutant slow_worker_given_up cli:restarts/workers_that_are daemon/src/run/shutdown.rs \
+mutant slow_worker_given_up cli:restarts/workers_that_are server/daemon/src/run/shutdown.rs \
   'if saves_items { SAVE_STALL_MAX } else { STOP_GRACE }' \
   'STOP_GRACE'
-mutant memory_file_ignored cli:memcached/removing_the_memory daemon/src/run/memory_file.rs \
+mutant memory_file_ignored cli:memcached/removing_the_memory server/daemon/src/run/memory_file.rs \
   'self.snapshot.discard();' \
   ''
 
 # A mirror that is caught up has all changes. The last two break the rule that it flushes only after a loss.
-mutant mirror_unmet_read_is_absent mirror/caught_up mirror/src/values.rs \
+mutant mirror_unmet_read_is_absent mirror/caught_up cli/mirror/src/values.rs \
   'found.contains(&Found::Absent) && self.has_unmet_reads().await?' \
   'false'
-mutant mirror_ignores_gap mirror/caught_up mirror/src/state/coverage.rs \
+mutant mirror_ignores_gap mirror/caught_up cli/mirror/src/state/coverage.rs \
   'has_gap |= is_lost;' \
   ''
-mutant mirror_ignores_emptied_target mirror/a_target_that_somebody_empties mirror/src/state/sides.rs \
+mutant mirror_ignores_emptied_target mirror/a_target_that_somebody_empties cli/mirror/src/state/sides.rs \
   'if is_emptied {' \
   'if false && is_emptied {'
-mutant mirror_stays_with_old_ring mirror/caught_up mirror/src/monitor.rs \
+mutant mirror_stays_with_old_ring mirror/caught_up cli/mirror/src/monitor.rs \
   'side.cluster(mirror).probe().await' \
   'None::<Notes>'
-mutant mirror_forgets_other_prefixes mirror/caught_up mirror/src/state/checkpoint.rs \
+mutant mirror_forgets_other_prefixes mirror/caught_up cli/mirror/src/state/checkpoint.rs \
   'has_same_sides && other.mode == self.mode' \
   'has_same_sides && other.prefixes == self.prefixes'
-mutant mirror_gives_up_early mirror/caught_up mirror/src/state/coverage.rs \
+mutant mirror_gives_up_early mirror/caught_up cli/mirror/src/state/coverage.rs \
   'now.since(since) >= LOST_AFTER' \
   'now.since(since) >= LOST_AFTER / 6'
-mutant mirror_takes_stop_for_crash mirror/caught_up mirror/src/state/coverage.rs \
+mutant mirror_takes_stop_for_crash mirror/caught_up cli/mirror/src/state/coverage.rs \
   'if page.is_last { Phase::Stopped } else { Phase::Running }' \
   'Phase::Running'
 
 # A write at level one carries a ballot, but no fence.
-mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one store/src/records/index.rs \
+mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one server/store/src/records/index.rs \
   'summary.promised = summary.promised.max(version.ballot);' \
   ''
-mutant stored_ballot_not_promised_in_seeds sim/no_configuration store/src/records/index.rs \
+mutant stored_ballot_not_promised_in_seeds sim/no_configuration server/store/src/records/index.rs \
   'summary.promised = summary.promised.max(version.ballot);' \
   ''
-mutant late_tombstone_stays rules/what_was_deleted_is_remembered engine/src/state/copies/status.rs \
+mutant late_tombstone_stays rules/what_was_deleted_is_remembered server/engine/src/state/copies/status.rs \
   'self.clock.observe(required);' \
   ''
 
 # A ring waits for a zone.
-mutant awaited_zone_removed zones/a_ring_waits engine/src/cluster/ring/state.rs \
+mutant awaited_zone_removed zones/a_ring_waits server/engine/src/cluster/ring/state.rs \
   'self.own.waits_for_zone && !ring.absent.is_empty()' \
   'false'
-mutant late_nodes_of_zone_removed zones/a_ring_waits engine/src/cluster/ring/next_move.rs \
+mutant late_nodes_of_zone_removed zones/a_ring_waits server/engine/src/cluster/ring/next_move.rs \
   'awaited_at.unwrap_or(since)' \
   'awaited_at.unwrap_or(since).min(since)'
 
 # Long outages.
-mutant isolated_copy_not_awaited outages/two_empty_nodes engine/src/control/saved_copies.rs \
+mutant isolated_copy_not_awaited outages/two_empty_nodes server/engine/src/control/saved_copies.rs \
   'self.is_inquiring() || self.provenance(partition).is_some()' \
   'self.is_inquiring() || self.is_verifying(partition)'
-mutant isolated_copy_not_awaited_in_seeds sim/a_long_outage engine/src/control/saved_copies.rs \
+mutant isolated_copy_not_awaited_in_seeds sim/a_long_outage server/engine/src/control/saved_copies.rs \
   'self.is_inquiring() || self.provenance(partition).is_some()' \
   'self.is_inquiring() || self.is_verifying(partition)'
-mutant isolated_copy_confirms_none outages/one_crash_beside_a_hang engine/src/control/saved_copies.rs \
+mutant isolated_copy_confirms_none outages/one_crash_beside_a_hang server/engine/src/control/saved_copies.rs \
   'self.history.of_isolated(partition).or_else(saved)' \
   'saved()'
-mutant isolated_copy_confirms_none_in_seeds sim/a_long_outage engine/src/control/saved_copies.rs \
+mutant isolated_copy_confirms_none_in_seeds sim/a_long_outage server/engine/src/control/saved_copies.rs \
   'self.history.of_isolated(partition).or_else(saved)' \
   'saved()'
-mutant excluded_copy_confirmed outages/a_copy_that_the_others engine/src/control/copy_history.rs \
+mutant excluded_copy_confirmed outages/a_copy_that_the_others server/engine/src/control/copy_history.rs \
   'self.complete_since[partition.index()] = now;' \
   'let _ = now;'
-mutant excluded_copy_confirmed_in_seeds sim/a_long_outage engine/src/control/copy_history.rs \
+mutant excluded_copy_confirmed_in_seeds sim/a_long_outage server/engine/src/control/copy_history.rs \
   'self.complete_since[partition.index()] = now;' \
   'let _ = now;'
-mutant refounding_without_consent sim/a_long_outage engine/src/cluster/recovery/progress.rs \
+mutant refounding_without_consent sim/a_long_outage server/engine/src/cluster/recovery/progress.rs \
   'if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {' \
   'if true {'
-mutant cut_off_copy_counts sim/a_long_outage engine/src/control/peers/isolation.rs \
+mutant cut_off_copy_counts sim/a_long_outage server/engine/src/control/peers/isolation.rs \
   'None if has_changed => self.isolation.clone(),' \
   'None if has_changed => None,'
-mutant removable_minority_serves sim/a_long_outage engine/src/control/peers/isolation.rs \
+mutant removable_minority_serves sim/a_long_outage server/engine/src/control/peers/isolation.rs \
   'if may_be_proposed && is_majority(silent.len()) {' \
   'if false {'
-mutant outdated_progress_kept outages/what_an_isolated_node engine/src/control/copies/mod.rs \
+mutant outdated_progress_kept outages/what_an_isolated_node server/engine/src/control/copies/mod.rs \
   '} else if self.is_owned(partition) {' \
   '} else if false {'
-mutant shorter_timeouts_ignored outages/a_node_that_waits_longer engine/src/control/peers/timeouts.rs \
+mutant shorter_timeouts_ignored outages/a_node_that_waits_longer server/engine/src/control/peers/timeouts.rs \
   'others.fold(own.refound_after, Duration::min)' \
   'own.refound_after'
-mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage engine/src/control/peers/timeouts.rs \
+mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage server/engine/src/control/peers/timeouts.rs \
   'others.fold(own.refound_after, Duration::min)' \
   'own.refound_after'
-mutant suspects_not_probed sim/a_long_outage engine/src/cluster/membership/rings.rs \
+mutant suspects_not_probed sim/a_long_outage server/engine/src/cluster/membership/rings.rs \
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
-mutant last_entries_return sim/a_long_outage engine/src/cluster/recovery/last_entries.rs \
+mutant last_entries_return sim/a_long_outage server/engine/src/cluster/recovery/last_entries.rs \
   'progress.source(slot).is_some() && has_entries(partition)' \
   'false'
-mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token engine/src/worker/write/replay.rs \
+mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token server/engine/src/worker/write/replay.rs \
   'if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {' \
   'if false {'
 
 # Level one.
-mutant failed_takeover_wins level_one/a_failed_takeover engine/src/worker/write/unordered.rs \
+mutant failed_takeover_wins level_one/a_failed_takeover server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
-mutant failed_takeover_wins_in_seeds sim/a_long_outage engine/src/worker/write/unordered.rs \
+mutant failed_takeover_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
-mutant recovery_forgets_term level_one/a_restarted_replica engine/src/cluster/recovery.rs \
+mutant recovery_forgets_term level_one/a_restarted_replica server/engine/src/cluster/recovery.rs \
   'progress.common_promise()' \
   'Ballot::NONE'
-mutant late_attempt_wins level_one/an_attempt_that_arrives_late engine/src/worker/write/attempt.rs \
+mutant late_attempt_wins level_one/an_attempt_that_arrives_late server/engine/src/worker/write/attempt.rs \
   'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
   'None'
-mutant late_attempt_wins_in_seeds sim/a_long_outage engine/src/worker/write/attempt.rs \
+mutant late_attempt_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/attempt.rs \
   'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
   'None'
-mutant same_token_hides_write level_one/a_client_reads_a_value engine/src/worker/write/own_copy.rs \
+mutant same_token_hides_write level_one/a_client_reads_a_value server/engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
   'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
-mutant same_token_hides_write_in_seeds sim/a_long_outage engine/src/worker/write/own_copy.rs \
+mutant same_token_hides_write_in_seeds sim/a_long_outage server/engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
   'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
-mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing engine/src/worker/write/unordered.rs \
+mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
   'if false {'
-mutant isolated_copy_writes_first sim/a_long_outage engine/src/worker/write/unordered.rs \
+mutant isolated_copy_writes_first sim/a_long_outage server/engine/src/worker/write/unordered.rs \
   '    !will_come_back' \
   '    true'
 
 # Replicas with different -I.
-mutant refused_set_keeps_old_value outages/a_set_that_only_some engine/src/worker/write/mod.rs \
+mutant refused_set_keeps_old_value outages/a_set_that_only_some server/engine/src/worker/write/mod.rs \
   'if write.replace_by_delete() =>' \
   'if false =>'
-mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage engine/src/worker/write/mod.rs \
+mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage server/engine/src/worker/write/mod.rs \
   'if write.replace_by_delete() =>' \
   'if false =>'
-mutant large_value_fails_reads sim/a_long_outage engine/src/replica/mod.rs \
+mutant large_value_fails_reads sim/a_long_outage server/engine/src/replica/mod.rs \
   'if applied == ApplyOutcome::TooLarge {' \
   'if false {'
-mutant older_entry_replaces_unstored outages/a_value_that_a_recovery engine/src/cluster/voucher.rs \
+mutant older_entry_replaces_unstored outages/a_value_that_a_recovery server/engine/src/cluster/voucher.rs \
   'is_some_and(|refused| *refused > version)' \
   'is_some_and(|_| false)'
 
 # Full links.
-mutant stalled_read_abandoned overload/no_read_misses engine/src/worker/dispatcher.rs \
+mutant stalled_read_abandoned overload/no_read_misses server/engine/src/worker/dispatcher.rs \
   'ctx.shared.peers.was_congested(ctx.topology, slot, ctx.worker, now)' \
   'false'
-mutant congested_peer_not_queried overload/no_read_misses engine/src/worker/read/gather.rs \
+mutant congested_peer_not_queried overload/no_read_misses server/engine/src/worker/read/gather.rs \
   '!is_silent(*slot) || may_be_congested(*slot)' \
   '!is_silent(*slot)'
-mutant congested_pong_ignored overload/no_read_misses engine/src/state/members/peers.rs \
+mutant congested_pong_ignored overload/no_read_misses server/engine/src/state/members/peers.rs \
   'has_congested_pong ||' \
   'false ||'
-mutant batch_returns_unwanted_value batches/a_pipeline_takes engine/src/worker/command/batch.rs \
+mutant batch_returns_unwanted_value batches/a_pipeline_takes server/engine/src/worker/command/batch.rs \
   'builder.wants_value.unwrap_or(true)' \
   'true'
 

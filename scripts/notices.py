@@ -18,7 +18,7 @@ SEPARATOR = "=" * 80
 
 # Files of other projects that this repository holds, and the binary embeds.
 EMBEDDED = {
-    "uPlot": "daemon/src/admin/page/uplot/LICENSE",
+    "uPlot": "server/daemon/src/admin/page/uplot/LICENSE",
     "the font of `memring bench --plot`": "cli/src/commands/bench/plot/font/LICENSE",
 }
 

@@ -54,7 +54,7 @@ case $1 in
 
     options=$(_RJEM_MALLOC_CONF=stats_print:true "${program[@]}" --version 2>&1)
     if [[ $options != *"opt.oversize_threshold: "[1-9]* ]]; then
-      echo "targets: jemalloc ignores the oversize_threshold of allocator/src/lib.rs" >&2
+      echo "targets: jemalloc ignores the oversize_threshold of support/allocator/src/lib.rs" >&2
       exit 1
     fi
 

@@ -173,7 +173,7 @@ fn variables_in_the_pages_exist() {
     });
 }
 
-/// `daemon/tests/metrics.rs` and `tests/e2e/metrics.py` hold the tables of docs/metrics.md against running nodes.
+/// `server/daemon/tests/metrics.rs` and `tests/e2e/metrics.py` hold the tables of docs/metrics.md against running nodes.
 #[test]
 fn metrics_in_the_pages_exist() {
     let tables = read("docs/metrics.md") + &read("docs/mirror.md");

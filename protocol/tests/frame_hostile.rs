@@ -1,7 +1,7 @@
 //! What strangers send: decoding neither panics nor makes a message that could not have been sent.
 //!
 //! `MEMRING_CASES=1000000 cargo test --test protocol frame_hostile::` is the long run; the cases are
-//! the same in every run. Coverage-guided search is in `fuzz/`.
+//! the same in every run. Coverage-guided search is in `tests/fuzz/`.
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{

@@ -110,7 +110,7 @@ class SomeParts(GateTest):
         self.assertEqual(self.repository.passed(MEMRING_BIN=str(binary)), set())
 
     def test_a_commit_reruns_only_the_part_that_tests_the_last_commit(self):
-        self.repository.edit("engine/src/lib.rs")
+        self.repository.edit("server/engine/src/lib.rs")
         self.run_parts("cargo-install licences")
         self.repository.commit()
 
@@ -172,7 +172,7 @@ class AllParts(GateTest):
         self.assertEqual(self.missing(), READ_EVERYTHING | {"eviction"})
 
     def test_any_other_change_reruns_all_parts(self):
-        source = "engine/src/lib.rs"
+        source = "server/engine/src/lib.rs"
 
         for change in (f"echo >>{source}", f"rm {source}", f"chmod +x {source}", f"mv {source} engine", "touch new-file"):
             with self.subTest(change):

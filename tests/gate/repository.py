@@ -69,7 +69,7 @@ class Repository:
             (self.path / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(TOP / name, self.path / name)
 
-        for name in ("docs/sizing.md", "engine/src/lib.rs", "tests/eviction/mix.py", "tests/passed.lock"):
+        for name in ("docs/sizing.md", "server/engine/src/lib.rs", "tests/eviction/mix.py", "tests/passed.lock"):
             self.edit(name)
 
         self.git("init")

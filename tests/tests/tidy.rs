@@ -240,7 +240,7 @@ fn naming(layer: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) ->
     violations
 }
 
-/// `engine/src/disk` holds engine/src/disk.rs and everything below engine/src/disk/.
+/// `server/engine/src/disk` holds server/engine/src/disk.rs and everything below server/engine/src/disk/.
 fn in_layer(path: &str, layer: &str) -> bool {
     path == format!("{layer}.rs") || path.starts_with(&format!("{layer}/"))
 }
@@ -277,7 +277,11 @@ fn make_test_names_every_integration_test_executable() {
     let read = |path: &str| fs::read_to_string(top().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
     let (script, mut seen, mut violations) = (read("scripts/test.sh"), 0, Vec::new());
     for source in rust_sources() {
-        let [package, "tests", file] = source.path.split('/').collect::<Vec<_>>()[..] else { continue };
+        let Some((package, file)) = source.path.rsplit_once("/tests/") else { continue };
+        if file.contains('/') || package.split('/').any(|folder| folder == "src") {
+            continue;
+        }
+
         let manifest = read(&format!("{package}/Cargo.toml"));
         let name = match manifest.split_once("[[test]]\nname = \"") {
             Some((_, rest)) if file == "main.rs" => rest.split('"').next().unwrap_or_default(),
@@ -337,13 +341,13 @@ fn the_engines_layers_know_only_those_below_them() {
             ENGINE_LAYERS.iter().map(|(other, _)| *other).filter(|other| *other != layer && !known.contains(other));
         let banned: Vec<String> = others.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
-        violations.extend(naming(&format!("engine/src/{layer}"), &banned, &nobody));
+        violations.extend(naming(&format!("server/engine/src/{layer}"), &banned, &nobody));
     }
 
     // These two layers decide without any stored item.
     for (layer, module) in [("cluster", "memring_store::buffer_pool"), ("estimate", "memring_store::policy")] {
         let is_allowed = |_: &str, path: &str| path.starts_with(module);
-        violations.extend(naming(&format!("engine/src/{layer}"), &["memring_store"], &is_allowed));
+        violations.extend(naming(&format!("server/engine/src/{layer}"), &["memring_store"], &is_allowed));
     }
     assert_none(&violations);
 }
@@ -360,11 +364,11 @@ fn the_parts_of_the_store_import_only_those_below_them() {
         let above = STORE_PARTS[height + 1..].iter().chain(&["Store"]);
         let banned: Vec<String> = above.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
-        violations.extend(naming(&format!("store/src/{part}"), &banned, &nobody));
+        violations.extend(naming(&format!("server/store/src/{part}"), &banned, &nobody));
     }
 
     for source in rust_sources().iter().filter(|source| !source.is_test()) {
-        let folder = source.path.strip_prefix("store/src/").and_then(|inside| inside.split_once('/'));
+        let folder = source.path.strip_prefix("server/store/src/").and_then(|inside| inside.split_once('/'));
         if folder.is_some_and(|(folder, _)| !STORE_PARTS.contains(&folder)) {
             violations.push(format!("{}:1: its folder is not in STORE_PARTS", source.path));
         }
@@ -399,7 +403,7 @@ const CRATE_LAYERS: [(&str, &[&[&str]]); 4] = [
             &["worker"],
         ],
     ),
-    ("daemon/src", &[&["doctor", "net"], &["telemetry"], &["node"], &["admin"], &["run"]]),
+    ("server/daemon/src", &[&["doctor", "net"], &["telemetry"], &["node"], &["admin"], &["run"]]),
     ("cli/src", &[&["output"], &["args"], &["remote"], &["items"], &["commands"]]),
 ];
 
@@ -439,7 +443,7 @@ fn no_layer_of_the_engine_has_an_impl_of_anothers_type() {
         ENGINE_LAYERS
             .iter()
             .map(|(layer, _)| *layer)
-            .find(|layer| in_layer(&source.path, &format!("engine/src/{layer}")))
+            .find(|layer| in_layer(&source.path, &format!("server/engine/src/{layer}")))
     };
     let defined = |line: &str| {
         let (_, rest) = ["struct ", "enum "].iter().find_map(|word| line.split_once(word))?;
@@ -492,7 +496,7 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             .any(|word| has_word(code, &format!("{word} {item}")))
     };
     let layer = |path: &str| {
-        if path.starts_with("store/") { Some("store".to_owned()) } else { module_of(path).get(1).cloned() }
+        if path.starts_with("server/store/") { Some("store".to_owned()) } else { module_of(path).get(1).cloned() }
     };
     let mut definers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (source, code) in sources.iter().zip(&codes) {
@@ -558,7 +562,7 @@ fn reached<'a>(named: &BTreeMap<&'a str, BTreeSet<&'a str>>, from: &'a str) -> B
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_cycle_of_the_engines_files_is_longer_than_six() {
     let is_of = |source: &Source, root| source.path.starts_with(root) && !source.is_test();
-    let engine = |source: &Source| is_of(source, "engine/src/") || is_of(source, "store/src/");
+    let engine = |source: &Source| is_of(source, "server/engine/src/") || is_of(source, "server/store/src/");
     let sources: Vec<Source> = rust_sources().into_iter().filter(engine).collect();
     let named = named_files(&sources);
     let reach: BTreeMap<&str, BTreeSet<&str>> = named.keys().map(|file| (*file, reached(&named, file))).collect();
@@ -587,9 +591,9 @@ fn cluster_does_not_see_the_codecs() {
         "memring_messages::wire",
     ];
     let gossips = |file: &str, path: &str| {
-        in_layer(file, "engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
+        in_layer(file, "server/engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
     };
-    assert_none(&naming("engine/src/cluster", &banned, &gossips));
+    assert_none(&naming("server/engine/src/cluster", &banned, &gossips));
 }
 
 #[test]
@@ -601,7 +605,7 @@ fn the_store_does_not_see_the_wire() {
         "memring_protocol::message",
         "memring_protocol::gossip",
     ];
-    assert_none(&naming("store/src", &banned, &|_, _| false));
+    assert_none(&naming("server/store/src", &banned, &|_, _| false));
 }
 
 #[test]
@@ -634,12 +638,12 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
     let mut violations = Vec::new();
     for (file, banned) in [
         ("protocol/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "memring-client"][..]),
-        ("messages/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "bincode"]),
-        ("store/Cargo.toml", &["tokio", "rand", "memring-messages", "memring-engine", "bincode"]),
-        ("engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
+        ("server/messages/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "bincode"]),
+        ("server/store/Cargo.toml", &["tokio", "rand", "memring-messages", "memring-engine", "bincode"]),
+        ("server/engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
         ("client/Cargo.toml", &["memring-engine", "memring-server", "bincode"]),
         ("server/Cargo.toml", &["memring-client", "bincode"]),
-        ("daemon/Cargo.toml", &["memring-client", "bincode"]),
+        ("server/daemon/Cargo.toml", &["memring-client", "bincode"]),
         ("cli/Cargo.toml", &["bincode"]),
     ] {
         let text = fs::read_to_string(top().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));
@@ -717,7 +721,7 @@ fn no_log_line_above_debug_holds_what_clients_store() {
         "key", "keys", "value", "values", "item", "entry", "command", "request", "response", "reply", "effect",
         "packet", "frame", "message",
     ];
-    let layers = ["server/src/", "engine/src/", "store/src/", "protocol/src/", "client/src/", "cli/src/"];
+    let layers = ["server/src/", "server/engine/src/", "server/store/src/", "protocol/src/", "client/src/", "cli/src/"];
     let (mut calls, mut violations) = (0, Vec::new());
     for source in rust_sources().iter().filter(|source| layers.iter().any(|layer| source.path.starts_with(layer))) {
         for (line, call) in log_calls(source) {
@@ -865,7 +869,7 @@ fn links_in_markdown_lead_to_files_that_exist() {
 #[test]
 fn use_trees_are_spelled_out_and_super_is_resolved() {
     let source = Source {
-        path: "engine/src/cluster/read.rs".to_owned(),
+        path: "server/engine/src/cluster/read.rs".to_owned(),
         text:
             "use crate::{store::Store, node};\nuse super::super::store;\nuse memring_protocol::{\n    key::Key,\n    \
                text::{self, line},\n};\nlet x = memring_protocol::frame::decode(y);\n// crate::store\n"

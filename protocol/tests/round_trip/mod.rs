@@ -1,4 +1,4 @@
-//! Checks that a decoded message survives a round trip. `fuzz/targets/peer_frame.rs` includes this file too.
+//! Checks that a decoded message survives a round trip. `tests/fuzz/targets/peer_frame.rs` includes this file too.
 
 use std::slice;
 

@@ -1,6 +1,6 @@
 //! Generates docs/options.md from the clap definitions, and keeps it current.
 
-#[path = "../../../../daemon/src/admin/reference/page.rs"]
+#[path = "../../../../server/daemon/src/admin/reference/page.rs"]
 mod page;
 
 use clap::{Arg, Command};

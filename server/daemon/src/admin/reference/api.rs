@@ -9,25 +9,25 @@ use std::collections::BTreeSet;
 use super::page::{self, read, table};
 use crate::admin::{explain, usage};
 
-const TEMPLATE: &str = "daemon/src/admin/reference/admin-api.md.in";
+const TEMPLATE: &str = "server/daemon/src/admin/reference/admin-api.md.in";
 
 /// The files that define the structs.
 const SOURCES: [&str; 18] = [
-    "engine/src/cluster/availability/mod.rs",
-    "engine/src/cluster/membership/split.rs",
-    "engine/src/control/operator.rs",
-    "engine/src/report/estimate.rs",
-    "engine/src/report/explain/mod.rs",
-    "engine/src/report/view.rs",
-    "engine/src/state/members/lifecycle.rs",
-    "engine/src/state/settings/levels.rs",
-    "daemon/src/admin/explain.rs",
-    "daemon/src/admin/findings.rs",
-    "daemon/src/admin/live.rs",
-    "daemon/src/admin/ring.rs",
-    "daemon/src/admin/stop.rs",
-    "daemon/src/admin/usage.rs",
-    "daemon/src/doctor/mod.rs",
+    "server/engine/src/cluster/availability/mod.rs",
+    "server/engine/src/cluster/membership/split.rs",
+    "server/engine/src/control/operator.rs",
+    "server/engine/src/report/estimate.rs",
+    "server/engine/src/report/explain/mod.rs",
+    "server/engine/src/report/view.rs",
+    "server/engine/src/state/members/lifecycle.rs",
+    "server/engine/src/state/settings/levels.rs",
+    "server/daemon/src/admin/explain.rs",
+    "server/daemon/src/admin/findings.rs",
+    "server/daemon/src/admin/live.rs",
+    "server/daemon/src/admin/ring.rs",
+    "server/daemon/src/admin/stop.rs",
+    "server/daemon/src/admin/usage.rs",
+    "server/daemon/src/doctor/mod.rs",
     "server/src/telemetry/inspect/history.rs",
     "server/src/telemetry/inspect/timeline.rs",
     "server/src/telemetry/usage/report.rs",
@@ -73,7 +73,7 @@ fn the_reference_page_on_the_admin_api_is_current() {
 #[test]
 fn the_reference_page_has_exactly_the_routes_of_the_router() {
     let mut routed = BTreeSet::new();
-    for route in read("daemon/src/admin.rs").lines().filter_map(|line| line.trim().strip_prefix(".route(")) {
+    for route in read("server/daemon/src/admin.rs").lines().filter_map(|line| line.trim().strip_prefix(".route(")) {
         let (path, handlers) = route.split_once(", ").expect("a route on one line");
         let path = match path {
             "explain::NODE_PATH" => explain::NODE_PATH,

@@ -9,7 +9,7 @@ use std::panic;
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../store/tests/store_world/mod.rs"]
+#[path = "../../../server/store/tests/store_world/mod.rs"]
 mod store_world;
 
 use store_world::World;

@@ -67,7 +67,7 @@ pub(in crate::doctor) fn pods_down(names: &[impl AsRef<str>]) -> String {
 mod tests {
     #[test]
     fn each_value_that_a_remedy_names_is_in_the_chart() {
-        let values = include_str!("../../../../deploy/chart/memring/VALUES.md");
+        let values = include_str!("../../../../../deploy/chart/memring/VALUES.md");
         let source = include_str!("chart.rs").split("#[cfg(test)]").next().expect("the remedies");
 
         let quoted = source.split('`').skip(1).step_by(2);

@@ -1,6 +1,6 @@
 //! Generates docs/metrics.md and docs/statistics.md.
 //!
-//! A value that is both a metric and a statistic is described only as a metric. `daemon/tests/metrics.rs` and
+//! A value that is both a metric and a statistic is described only as a metric. `server/daemon/tests/metrics.rs` and
 //! `cli/tests/documented.rs` compare the names on the two pages with those of a running node.
 
 use std::collections::BTreeSet;
@@ -71,7 +71,7 @@ fn the_reference_page_on_metrics_is_current() {
     let mut left = definitions();
     left.sort_by_key(|metric| metric.name);
     assert_eq!(left.windows(2).find(|pair| pair[0].name == pair[1].name).map(|pair| pair[0].name), None);
-    page::check("daemon/src/admin/reference/metrics.md.in", |words| match words {
+    page::check("server/daemon/src/admin/reference/metrics.md.in", |words| match words {
         ["buckets"] => format!("  {}.", BOUNDS_US.map(|us| (us as f64 / 1e3).to_string()).join(", ")),
         [owner @ ("memring" | "memcached"), prefixes @ ..] => {
             let is_listed = |metric: &mut MetricDefinition| {
@@ -88,7 +88,7 @@ fn the_reference_page_on_metrics_is_current() {
 
 #[test]
 fn the_reference_page_on_statistics_is_current() {
-    page::check("daemon/src/admin/reference/statistics.md.in", |words| match words {
+    page::check("server/daemon/src/admin/reference/statistics.md.in", |words| match words {
         ["without-metrics"] => {
             let only_stats = OWN_STATS.iter().filter(|own| own.group.is_empty() && own.metric.is_none());
             let row = |stat, help| [format!("`{stat}`"), description(stat, help, "")];

@@ -7,7 +7,7 @@
 //! jemalloc keeps some dozens of large mappings and gives back pages within them.
 //!
 //! The price is a page fault for each page that is needed again. So the engine keeps the buffers of values above 14 KB
-//! for reuse (`store/src/buffer_pool.rs`). This crate must not know who allocates
+//! for reuse (`server/store/src/buffer_pool.rs`). This crate must not know who allocates
 //! what.
 
 use tikv_jemalloc_ctl::{Access, Name};

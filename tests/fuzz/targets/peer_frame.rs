@@ -1,7 +1,7 @@
 //! Fuzzes the frames from a peer. Whatever decodes must be encodable, and splitting the input must change nothing.
 #![no_main]
 
-#[path = "../../protocol/tests/round_trip/mod.rs"]
+#[path = "../../../protocol/tests/round_trip/mod.rs"]
 mod round_trip;
 
 use bytes::BytesMut;

@@ -1,4 +1,4 @@
-//! Replays traces through the policy alone, in queues of equal items. `store/tests/mixes/` compares the store with LRU.
+//! Replays traces through the policy alone, in queues of equal items. `server/store/tests/mixes/` compares the store with LRU.
 
 use std::collections::VecDeque;
 
