@@ -11,7 +11,7 @@ names=() tests=() replacements='' build_options=()
 
 if [ "${1:-}" = short ]; then
   MUTANTS="recovery_from_one_source late_attempts_ordered retried_touch_reports_a_miss late_attempt_wins refused_set_keeps_old_value"
-  for package in engine messages protocol simulator store; do
+  for package in cluster engine messages protocol simulator store; do
     build_options+=(--config "profile.dev.package.memring-$package.opt-level=0")
   done
 fi
@@ -92,10 +92,10 @@ complaint() {
 }
 
 # Quorums counted one short.
-mutant writes_one_short sim server/engine/src/cluster/quorum.rs \
+mutant writes_one_short sim server/cluster/src/quorum.rs \
   'let needed = requested(current).max(majority(current.len()));' \
   'let needed = requested(current).max(majority(current.len())) - usize::from(copies > 0);'
-mutant promises_one_short sim server/engine/src/cluster/quorum.rs \
+mutant promises_one_short sim server/cluster/src/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim server/engine/src/worker/read/gather.rs \
@@ -145,7 +145,7 @@ mutant write_in_flight_unnoticed evictions/a_write_in_flight server/engine/src/w
 mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \
   'may_be_written'
-mutant single_copy_is_proof evictions/a_leader_does_not server/engine/src/cluster/lookup.rs \
+mutant single_copy_is_proof evictions/a_leader_does_not server/cluster/src/lookup.rs \
   '!mark.covers(newest)' \
   '!mark.covers(newest) || true'
 mutant replicas_hide_their_marks evictions/a_new_leader_does_not server/engine/src/replica/read.rs \
@@ -157,13 +157,13 @@ mutant promises_hide_their_marks evictions/a_new_leader_that_missed server/store
 mutant late_copies_are_stored evictions/a_late_write server/store/src/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
   'None => false && self.watermarks.may_have_evicted('
-mutant recovery_needs_no_witness evictions/recovery_does_not server/engine/src/cluster/voucher.rs \
+mutant recovery_needs_no_witness evictions/recovery_does_not server/cluster/src/voucher.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
-mutant saved_copy_needs_no_witness planned_stops/a_member_keeps server/engine/src/cluster/recovery/progress.rs \
+mutant saved_copy_needs_no_witness planned_stops/a_member_keeps server/cluster/src/recovery/progress.rs \
   'vouchers_needed: needed,' \
   'vouchers_needed: 0,'
-mutant saved_copies_ignore_level_one planned_stops/two_of_three server/engine/src/cluster/saved_copies.rs \
+mutant saved_copies_ignore_level_one planned_stops/two_of_three server/cluster/src/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
 mutant contested_write_kept planned_stops/a_sloppy_write server/engine/src/control/copies/receive.rs \
@@ -179,7 +179,7 @@ mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica server/
   'complete_since: self.complete_since(partition), counted_until' \
   'complete_since: UnixMillis(0), counted_until'
 # Witness records.
-mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append server/engine/src/cluster/lookup.rs \
+mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append server/cluster/src/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
   'if with_value < own.version.max(self.witnessed) && false {'
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need server/engine/src/worker/write/certainty.rs \
@@ -194,7 +194,7 @@ mutant witness_takes_any_value cold_replicas/a_stopping_keeper server/store/src/
 mutant popularity_not_reported evictions/what_is_read server/engine/src/control/popularity.rs \
   'if popular.is_empty() {' \
   'if !popular.is_empty() {'
-mutant writes_in_flight_ignored evictions/an_append server/engine/src/cluster/lookup.rs \
+mutant writes_in_flight_ignored evictions/an_append server/cluster/src/lookup.rs \
   'if !leader_vouches && !own.was_idle {' \
   'if false {'
 mutant outdated_lookup_used evictions/a_delayed_lookup server/engine/src/worker/write/certainty.rs \
@@ -224,10 +224,10 @@ mutant recovery_forgets_promises rules/recovery_brings_back_the_promise server/e
   'let _ = state;'
 
 # Repairs left out.
-mutant read_repair_skipped rules/a_value_that_was_read server/engine/src/cluster/read.rs \
+mutant read_repair_skipped rules/a_value_that_was_read server/cluster/src/read.rs \
   'self.differs |= self.first_version != version;' \
   'self.differs |= self.first_version != version && (wanted_value || version > self.newest.version());'
-mutant read_below_next_majority reconfiguration/what_is_read_during_a_join server/engine/src/cluster/read.rs \
+mutant read_below_next_majority reconfiguration/what_is_read_during_a_join server/cluster/src/read.rs \
   'if reads_majority { majority(next) } else { needed.min(majority(next)) }' \
   'needed.min(next + 1 - majority(next))'
 mutant small_reply_extends_deadline deadlines/a_small_value_on_the_disk server/engine/src/worker/read/mod.rs \
@@ -236,14 +236,14 @@ mutant small_reply_extends_deadline deadlines/a_small_value_on_the_disk server/e
 mutant read_repair_reversed sim server/engine/src/worker/write/apply.rs \
   'if version(&other) > version(&one) { other } else { one }' \
   'if one.is_none() || (other.is_some() && version(&other) < version(&one)) { other } else { one }'
-mutant hints_not_kept repair/what_hints_bring server/engine/src/cluster/hints/mod.rs \
+mutant hints_not_kept repair/what_hints_bring server/cluster/src/hints/mod.rs \
   'let cost = cost(key);' \
   'let cost = cost(key); if cost > 0 { return true; }'
 
-mutant evicted_comes_back repair/while_copies server/engine/src/cluster/repair/difference.rs \
+mutant evicted_comes_back repair/while_copies server/cluster/src/repair/difference.rs \
   'local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted)' \
   'local: list.agreed.max(Stamp(evicted.0 & 0)), remote: list.agreed'
-mutant older_version_mends repair/copies_that_differ server/engine/src/cluster/repair/difference.rs \
+mutant older_version_mends repair/copies_that_differ server/cluster/src/repair/difference.rs \
   'their_newest.max(my_newest);' \
   'their_newest.min(my_newest).or(their_newest).or(my_newest);'
 mutant all_holders_send repair/copies_that_differ server/engine/src/replica/anti_entropy.rs \
@@ -276,7 +276,7 @@ mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again server/engi
   'if false {'
 
 # Leases: who is told to fetch a value anew.
-mutant lease_not_marked rules/of_many_readers server/engine/src/cluster/mutation.rs \
+mutant lease_not_marked rules/of_many_readers server/cluster/src/mutation.rs \
   'let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };' \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases server/engine/src/worker/write/replication.rs \
@@ -291,7 +291,7 @@ mutant won_lost_on_copy leases server/engine/src/replica/mod.rs \
 mutant stale_read_does_not_ask leases server/engine/src/worker/command/meta.rs \
   'call.takes_lease && involves_lease(item.marks)' \
   'false && involves_lease(item.marks)'
-mutant invalidated_stays_won leases server/engine/src/cluster/mutation.rs \
+mutant invalidated_stays_won leases server/cluster/src/mutation.rs \
   'next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);' \
   'next.marks = next.marks.with(ItemMarks::STALE);'
 mutant gat_takes_leases leases server/engine/src/worker/command/mod.rs \
@@ -303,12 +303,12 @@ mutant loser_waits_for_itself retries/a_client_whose_lease server/engine/src/wor
 mutant deposed_lease_not_in_doubt leases server/engine/src/worker/write/replication.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
   'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, Outcome::One(MutationOutcome::Item(_))) =>'
-mutant invalidation_tried_again retries/an_invalidation_in_doubt server/engine/src/cluster/mutation.rs \
+mutant invalidation_tried_again retries/an_invalidation_in_doubt server/cluster/src/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
 
 # Several rings: what crosses from one to another, and what a merge leaves.
-mutant gossip_crosses_rings sim/clusters_that server/engine/src/cluster/membership/identity.rs \
+mutant gossip_crosses_rings sim/clusters_that server/cluster/src/membership/identity.rs \
   'tag.ring == self.tag.ring' \
   'true || tag.ring == self.tag.ring'
 mutant links_cross_rings sim/clusters_that server/engine/src/state/members/addresses.rs \
@@ -316,21 +316,21 @@ mutant links_cross_rings sim/clusters_that server/engine/src/state/members/addre
   '_ => Admission::Full,' \
   'known.is_none() || address.is_none() || known == address' \
   'known.is_none() || address.is_none() || true'
-mutant stale_names_are_trusted sim/clusters_that server/engine/src/cluster/membership/discovery.rs \
+mutant stale_names_are_trusted sim/clusters_that server/cluster/src/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
 mutant a_merge_flushes_nothing sim/split_rings server/engine/src/control/merge.rs \
   'if merge.flush == MergeFlush::Always {' \
   'if false {'
-mutant an_empty_ring_remains sim/split_rings server/engine/src/cluster/membership/split.rs \
+mutant an_empty_ring_remains sim/split_rings server/cluster/src/membership/split.rs \
   '(side.has_writes, side.report.has_quorum' \
   '(false, side.report.has_quorum'
 
 # The ring: who founds it, who may change it, who is in it, where copies are while it changes.
-mutant founders_ask_nobody rules/of_two server/engine/src/cluster/ring/bootstrap.rs \
+mutant founders_ask_nobody rules/of_two server/cluster/src/ring/bootstrap.rs \
   'founding.consenters.len() == founding.invited.len()' \
   'founding.consenters.len() <= founding.invited.len()'
-mutant minority_changes_the_ring rules/a_minority server/engine/src/cluster/ring/acceptor.rs \
+mutant minority_changes_the_ring rules/a_minority server/cluster/src/ring/acceptor.rs \
   'voters / 2 + 1' \
   'voters / 2'
 mutant all_is_as_many_as_there_were rules/all_replicas_are server/engine/src/worker/write/mod.rs \
@@ -343,19 +343,19 @@ mutant writes_pass_over_new_homes rules/a_write_during server/engine/src/worker/
 mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy server/engine/src/control/departure.rs \
   'let leaves_ring = self.is_leaving || (must_leave && !others.staying.is_empty());' \
   'let leaves_ring = self.is_leaving;'
-mutant stops_without_replacing reconfiguration/all_nodes_are_replaced server/engine/src/cluster/ring/next_move.rs \
+mutant stops_without_replacing reconfiguration/all_nodes_are_replaced server/cluster/src/ring/next_move.rs \
   'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
-mutant drops_replica_without_all reconfiguration/no_replica_is_dropped server/engine/src/cluster/ring/next_move.rs \
+mutant drops_replica_without_all reconfiguration/no_replica_is_dropped server/cluster/src/ring/next_move.rs \
   'let is_needed = |name: &NodeName| needs_all || *name == mover.name;' \
   'let is_needed = |name: &NodeName| *name == mover.name;'
-mutant stops_without_copies restarts/a_stop_waits_until server/engine/src/cluster/departure.rs \
+mutant stops_without_copies restarts/a_stop_waits_until server/cluster/src/departure.rs \
   'let needed = needed_to_stop(replica_count);' \
   'let needed = 0;'
 mutant reads_pass_over_new_homes rules/no_read server/engine/src/worker/read/gather.rs \
   'let next = layout.and_then(|layout| layout.next_replicas(partition));' \
   'let next = None;'
-mutant gone_at_once rules/a_member_that_is server/engine/src/cluster/ring/state.rs \
+mutant gone_at_once rules/a_member_that_is server/cluster/src/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
 mutant leavers_copy_lost what_a_leaver_held server/engine/src/control/copies/mod.rs \
@@ -369,10 +369,10 @@ mutant dead_leaver_waited_for a_leaver_that_dies server/engine/src/control/copie
 mutant forced_ring_starts_empty removals/survivors_of server/engine/src/control/ring.rs \
   'inherits_copies(before, &layout.config)' \
   'inherits_copies(before, &layout.config) && false'
-mutant earlier_release_cancels removals/a_leave_is server/engine/src/cluster/ring/cancel.rs \
+mutant earlier_release_cancels removals/a_leave_is server/cluster/src/ring/cancel.rs \
   'if is_cancellation {' \
   'if is_cancellation && false {'
-mutant only_copy_cancels removals/a_leave_is server/engine/src/cluster/ring/cancel.rs \
+mutant only_copy_cancels removals/a_leave_is server/cluster/src/ring/cancel.rs \
   'config.replicas > 1 && promises == voters' \
   'promises == voters'
 
@@ -405,7 +405,7 @@ mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted server/engine/src/wo
 mutant inherited_hint_forgets hint_disk/a_hint_of_a_write server/engine/src/worker/write/replay.rs \
   'if missed.inherited || !is_mine || promised > missed.version.ballot' \
   'if !is_mine || promised > missed.version.ballot'
-mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped server/engine/src/cluster/hints/log.rs \
+mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped server/cluster/src/hints/log.rs \
   'self.unscanned = segments.iter()' \
   'self.unscanned = segments.iter().skip(1)'
 
@@ -414,7 +414,7 @@ mutant hints_count_as_copies rules/a_hint server/engine/src/worker/write/replica
   'ctx.shared.repair.keep_hint(from, &write.request.key, version);' \
   'ctx.shared.repair.keep_hint(from, &write.request.key, version); replication.quorum.yes(from);'
 
-mutant shares_change_at_once a_node_that_comes_back_with_another_weight server/engine/src/cluster/ring/change.rs \
+mutant shares_change_at_once a_node_that_comes_back_with_another_weight server/cluster/src/ring/change.rs \
   'member.standing = MemberStatus::Changing(share.clone());' \
   'member.share = share.clone();'
 mutant wrong_epoch_accepted rules/no_write server/engine/src/state/members/topology.rs \
@@ -425,7 +425,7 @@ mutant wrong_epoch_accepted rules/no_write server/engine/src/state/members/topol
 mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before server/engine/src/control/clocks.rs \
   '!self.clocks.has_no_samples(now.mono) && (may_be_founder || self.has_waited_for_ring(now))' \
   'may_be_founder || is_member'
-mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond server/engine/src/clock.rs \
+mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond server/cluster/src/clock.rs \
   'Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot))' \
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
 
@@ -454,7 +454,7 @@ mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off server/engin
 mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader server/engine/src/worker/write/flush_sync.rs \
   'ctx.shared.flushes().merge_page(&page);' \
   'ctx.shared.flushes().merge(page.flush);'
-mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/engine/src/cluster/prefix_retention.rs \
+mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/cluster/src/prefix_retention.rs \
   'if compared.is_none_or(|compared| compared <= batch.begins) {' \
   'if compared.is_none() || now <= batch.begins {'
 mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node server/engine/src/worker/command/flush_support.rs \
@@ -465,10 +465,10 @@ mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node server/eng
 mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
   'clock.start(base, effects);' \
   'let _ = base; clock.start(clock.wall_base(), effects);'
-mutant time_set_back clocks/a_nodes_time_never_runs_backwards server/engine/src/now.rs \
+mutant time_set_back clocks/a_nodes_time_never_runs_backwards server/cluster/src/now.rs \
   'if base_ms >= shown {' \
   'if base_ms > 0 {'
-mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks server/engine/src/cluster/clocks.rs \
+mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks server/cluster/src/clocks.rs \
   '(near * 2 > all.len())' \
   '(near > 0)'
 
@@ -476,19 +476,19 @@ mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks server/engine/src/
 mutant own_clock_until_synchronized sim/wrong_clocks server/engine/src/control/clocks.rs \
   'let wall_base = clock.wall_base();' \
   'let wall_base = clock.wall_base(); clock.start(wall_base, effects);'
-mutant ring_begins_before_2025 sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
+mutant ring_begins_before_2025 sim/wrong_clocks server/cluster/src/stop_time.rs \
   'UnixMillis(wall.0.saturating_add(lead_ms)).max(RING_TIME_MIN)' \
   'UnixMillis(wall.0.saturating_add(lead_ms))'
 mutant dropped_stamps_count sim/wrong_clocks server/engine/src/state/persistence/saved.rs \
   'self.shared.lifecycle.set_saved_copies(self.saved);' \
   'self.shared.clock.observe(self.saved.latest); self.shared.lifecycle.set_saved_copies(self.saved);'
-mutant standalone_trusts_a_slow_clock sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
+mutant standalone_trusts_a_slow_clock sim/wrong_clocks server/cluster/src/stop_time.rs \
   'check_not_ahead(self.wall(), wall, CLOCKS_BEHIND_MAX_MS)' \
   'Ok(())'
-mutant ring_begins_before_its_stop sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
+mutant ring_begins_before_its_stop sim/wrong_clocks server/cluster/src/stop_time.rs \
   'stops.iter().copied().filter(is_near).fold(by_clocks, Ord::max)' \
   'stops.iter().copied().filter(is_near).fold(by_clocks, |time, _| time)'
-mutant future_file_drags_time sim/wrong_clocks server/engine/src/cluster/stop_time.rs \
+mutant future_file_drags_time sim/wrong_clocks server/cluster/src/stop_time.rs \
   'stop.0.saturating_sub(by_clocks.0) <= CLOCKS_BEHIND_MAX_MS' \
   'stop.0 > 0'
 mutant stop_not_checked_in_ring sim/wrong_clocks server/engine/src/control/restart.rs \
@@ -496,7 +496,7 @@ mutant stop_not_checked_in_ring sim/wrong_clocks server/engine/src/control/resta
   'let _ = error;'
 mutant age_by_own_clock sim/wrong_clocks server/engine/src/state/persistence/header.rs \
   'if let Some(stop) = self.alone_stop() {' \
-  'crate::cluster::stop_time::StopTime::of_wall(self.written_at).check_age(wall, settings.remove_after)?; if let Some(stop) = self.alone_stop() {'
+  'memring_cluster::stop_time::StopTime::of_wall(self.written_at).check_age(wall, settings.remove_after)?; if let Some(stop) = self.alone_stop() {'
 mutant saved_stamps_stay_ahead sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
   'stamp.min(Stamp(self.stamp_max.0 - covering as u64))' \
   'stamp.max(Stamp(covering as u64))'
@@ -509,7 +509,7 @@ mutant early_dates_not_moved sim/wrong_clocks server/engine/src/state/persistenc
 mutant merge_keeps_own_time sim/wrong_clocks server/engine/src/control/merge.rs \
   'self.time.forget_time(effects);' \
   'let _ = effects;'
-mutant merge_keeps_own_stamps wrong_clocks/a_node_that_returns_without server/engine/src/clock.rs \
+mutant merge_keeps_own_stamps wrong_clocks/a_node_that_returns_without server/cluster/src/clock.rs \
   'self.latest.fetch_min(latest.0, Ordering::Relaxed);' \
   'let _ = latest;'
 mutant unknown_time_sees_a_ring wrong_clocks/a_worker_that_has_read server/engine/src/worker/mod.rs \
@@ -526,7 +526,7 @@ mutant the_dead_are_listed statistics/the_list_of_nodes server/engine/src/report
 mutant stop_relies_on_silent_member reconfiguration/two_nodes_that_cannot server/engine/src/control/departure.rs \
   '!silent.contains(name)' \
   '!silent.contains(name) || true'
-mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure server/engine/src/cluster/membership/inbound.rs \
+mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure server/cluster/src/membership/inbound.rs \
   'self.repeat_missed_failures(now, &mut output);' \
   'let _ = Self::repeat_missed_failures;'
 mutant silent_peers_waited_for slowness/a_silent_peer server/engine/src/worker/runtime/calls.rs \
@@ -645,7 +645,7 @@ mutant no_admission overload/a_saturated_network server/engine/src/worker/reques
 mutant old_requests_hold_window overload/requests_that_wait server/engine/src/worker/request/window.rs \
   '!self.is_congested &&' \
   'false &&'
-mutant distance_is_congestion overload/distance_between server/engine/src/cluster/health/mod.rs \
+mutant distance_is_congestion overload/distance_between server/cluster/src/health/mod.rs \
   '2 * self.round_trip_us + QUEUED_US' \
   '0 * self.round_trip_us + QUEUED_US'
 mutant unbounded_lag overload/at_level_one_a_slow server/engine/src/worker/runtime/context.rs \
@@ -665,15 +665,15 @@ mutant transfer_does_not_drain overload/a_transfer_waits server/engine/src/contr
 mutant transfer_ignores_short_writes overload/a_transfer_waits server/engine/src/state/members/measurements.rs \
   'sent_at > time.0 ||' \
   'true || sent_at > time.0 ||'
-mutant transfer_on_one_objection overload/leadership_does_not server/engine/src/cluster/leadership.rs \
+mutant transfer_on_one_objection overload/leadership_does_not server/cluster/src/leadership.rs \
   '>= majority(replicas.len())' \
   '>= 1'
-mutant transfer_flaps overload/leadership_does_not server/engine/src/cluster/leadership.rs \
+mutant transfer_flaps overload/leadership_does_not server/cluster/src/leadership.rs \
   'self.relapses.saturating_add(1)' \
   '0'
 
 # Partial failures.
-mutant absence_ends_unreachable partial_failures/a_node_that_gossip server/engine/src/cluster/health/record.rs \
+mutant absence_ends_unreachable partial_failures/a_node_that_gossip server/cluster/src/health/record.rs \
   'if self.verdict() != Verdict::Unreachable {' \
   'if true {'
 mutant heard_leader_deposed partial_failures/a_leader_that server/engine/src/worker/write/pre_vote.rs \
@@ -728,19 +728,19 @@ mutant recovered_spares_evict cold_replicas/a_further_copy server/store/src/shar
 mutant saved_spares_stay cold_replicas/saved_spare_copies server/engine/src/control/copies/receive.rs \
   'self.release_saved_spares(from, partition, &shared);' \
   ''
-mutant copies_change_at_once cold_replicas/the_number_of_copies server/engine/src/cluster/ring/next_move.rs \
+mutant copies_change_at_once cold_replicas/the_number_of_copies server/cluster/src/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'
-mutant all_nodes_found planned_stops/a_cluster_whose_nodes server/engine/src/cluster/ring/founders.rs \
+mutant all_nodes_found planned_stops/a_cluster_whose_nodes server/cluster/src/ring/founders.rs \
   'present.contains(name)' \
   'true || present.contains(name)'
-mutant late_members_not_awaited planned_stops/a_cluster_waits_for server/engine/src/cluster/restart.rs \
+mutant late_members_not_awaited planned_stops/a_cluster_waits_for server/cluster/src/restart.rs \
   'now < until' \
   'false && now < until'
-mutant late_member_left_out planned_stops/a_member_that_comes server/engine/src/cluster/restart.rs \
+mutant late_member_left_out planned_stops/a_member_that_comes server/cluster/src/restart.rs \
   '!absent.is_empty() &&' \
   'false &&'
-mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer server/engine/src/cluster/loading.rs \
+mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer server/cluster/src/loading.rs \
   'self.0.insert(name, LoadingNode { percent, changed_at: now, steps });' \
   ''
 mutant lone_node_recovers planned_stops/a_lone_node server/engine/src/control/peers/isolation.rs \
@@ -775,10 +775,10 @@ mutant repair_repeats_no_notice witness_records/repair_removes server/engine/src
 mutant outdated_outlives_witness witness_records/repair_ends server/engine/src/replica/anti_entropy.rs \
   'queued.announced > 0' \
   'false'
-mutant any_history_is_clean large_partitions/repair_scans server/engine/src/cluster/repair/replies.rs \
+mutant any_history_is_clean large_partitions/repair_scans server/cluster/src/repair/replies.rs \
   'offset.is_some() && offset == state.clean_offset' \
   'offset.is_some()'
-mutant no_history_is_clean large_partitions/repair_scans server/engine/src/cluster/repair/replies.rs \
+mutant no_history_is_clean large_partitions/repair_scans server/cluster/src/repair/replies.rs \
   '!state.has_differed || has_same_writes' \
   '!state.has_differed'
 mutant unproven_stay_after_one_step large_partitions/a_recovered_copy server/engine/src/control/copies/completion.rs \
@@ -916,7 +916,7 @@ mutant wait_not_counted deadlines/queued_writes server/engine/src/worker/write/m
 mutant retried_batch_applied_twice batches/a_retried_batch_that_has server/engine/src/worker/write/apply.rs \
   'let is_retry = request.retry.is_some();' \
   'let is_retry = request.retry.is_some() && request.mutations.one().is_some();'
-mutant batch_shares_cas_token batches/each_change server/engine/src/cluster/batch.rs \
+mutant batch_shares_cas_token batches/each_change server/cluster/src/batch.rs \
   'self.mutations.len() - 1 - index' \
   '0'
 mutant batch_beside_older_release batches/nothing_is_batched server/engine/src/worker/write/batch.rs \
@@ -938,27 +938,27 @@ mutant quiet_opcode_ignored connection_order/no_write server/engine/src/worker/r
   ''
 
 # Cluster time does not drift.
-mutant delayed_sample_followed clocks/hangs_beside server/engine/src/cluster/clocks.rs \
+mutant delayed_sample_followed clocks/hangs_beside server/cluster/src/clocks.rs \
   'sample.nearest(sample.base_ms, own)' \
   'sample.base_ms'
 mutant shared_error_stays clocks/an_error_that_all server/engine/src/control/clocks.rs \
   'clock.slew(now.mono, &self.clocks, shared, effects);' \
   ''
-mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time server/engine/src/cluster/clocks.rs \
+mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time server/cluster/src/clocks.rs \
   'new_ring_time(wall, leads_ms, &self.stops)' \
   'new_ring_time(wall, leads_ms.take(0), &self.stops)'
 
 # Saved items are kept, and are never outdated.
-mutant later_run_ignored planned_stops/nodes_that_return server/engine/src/cluster/runs.rs \
+mutant later_run_ignored planned_stops/nodes_that_return server/cluster/src/runs.rs \
   'is_comparable && seen_at > stopped_at' \
   'is_comparable && false'
-mutant later_run_ignored_in_seeds sim/nothing_returns server/engine/src/cluster/runs.rs \
+mutant later_run_ignored_in_seeds sim/nothing_returns server/cluster/src/runs.rs \
   'is_comparable && seen_at > stopped_at' \
   'is_comparable && false'
-mutant running_ring_not_asked planned_stops/a_running_ring server/engine/src/cluster/runs.rs \
+mutant running_ring_not_asked planned_stops/a_running_ring server/cluster/src/runs.rs \
   '.chain(&report.seen_since)' \
   ''
-mutant earlier_ring_is_foreign planned_stops/one_file_of server/engine/src/cluster/runs.rs \
+mutant earlier_ring_is_foreign planned_stops/one_file_of server/cluster/src/runs.rs \
   ' || seen.earlier_rings.contains(&config.ring_id)' \
   ''
 mutant unused_copies_not_saved planned_stops/nodes_that_are_stopped server/engine/src/control/copies/planned_stop.rs \
@@ -970,7 +970,7 @@ mutant stop_before_confirmation planned_stops/a_stop_right_after server/engine/s
 mutant founders_given_up planned_stops/founders_that_hang server/engine/src/control/inquiry.rs \
   'if awaits_founder =>' \
   'if false && awaits_founder =>'
-mutant new_ring_begins_earlier planned_stops/clocks_that_are_set server/engine/src/cluster/stop_time.rs \
+mutant new_ring_begins_earlier planned_stops/clocks_that_are_set server/cluster/src/stop_time.rs \
   '.fold(by_clocks, Ord::max)' \
   '.fold(by_clocks, |time, _| time)'
 mutant slow_worker_given_up cli:restarts/workers_that_are server/daemon/src/run/shutdown.rs \
@@ -1015,10 +1015,10 @@ mutant late_tombstone_stays rules/what_was_deleted_is_remembered server/engine/s
   ''
 
 # A ring waits for a zone.
-mutant awaited_zone_removed zones/a_ring_waits server/engine/src/cluster/ring/state.rs \
+mutant awaited_zone_removed zones/a_ring_waits server/cluster/src/ring/state.rs \
   'self.own.waits_for_zone && !ring.absent.is_empty()' \
   'false'
-mutant late_nodes_of_zone_removed zones/a_ring_waits server/engine/src/cluster/ring/next_move.rs \
+mutant late_nodes_of_zone_removed zones/a_ring_waits server/cluster/src/ring/next_move.rs \
   'awaited_at.unwrap_or(since)' \
   'awaited_at.unwrap_or(since).min(since)'
 
@@ -1041,7 +1041,7 @@ mutant excluded_copy_confirmed outages/a_copy_that_the_others server/engine/src/
 mutant excluded_copy_confirmed_in_seeds sim/a_long_outage server/engine/src/control/copy_history.rs \
   'self.complete_since[partition.index()] = now;' \
   'let _ = now;'
-mutant refounding_without_consent sim/a_long_outage server/engine/src/cluster/recovery/progress.rs \
+mutant refounding_without_consent sim/a_long_outage server/cluster/src/recovery/progress.rs \
   'if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {' \
   'if true {'
 mutant cut_off_copy_counts sim/a_long_outage server/engine/src/control/peers/isolation.rs \
@@ -1059,10 +1059,10 @@ mutant shorter_timeouts_ignored outages/a_node_that_waits_longer server/engine/s
 mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage server/engine/src/control/peers/timeouts.rs \
   'others.fold(own.refound_after, Duration::min)' \
   'own.refound_after'
-mutant suspects_not_probed sim/a_long_outage server/engine/src/cluster/membership/rings.rs \
+mutant suspects_not_probed sim/a_long_outage server/cluster/src/membership/rings.rs \
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
-mutant last_entries_return sim/a_long_outage server/engine/src/cluster/recovery/last_entries.rs \
+mutant last_entries_return sim/a_long_outage server/cluster/src/recovery/last_entries.rs \
   'progress.source(slot).is_some() && has_entries(partition)' \
   'false'
 mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token server/engine/src/worker/write/replay.rs \
@@ -1076,7 +1076,7 @@ mutant failed_takeover_wins level_one/a_failed_takeover server/engine/src/worker
 mutant failed_takeover_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
-mutant recovery_forgets_term level_one/a_restarted_replica server/engine/src/cluster/recovery.rs \
+mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/recovery.rs \
   'progress.common_promise()' \
   'Ballot::NONE'
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late server/engine/src/worker/write/attempt.rs \
@@ -1108,7 +1108,7 @@ mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage server/engine/src/
 mutant large_value_fails_reads sim/a_long_outage server/engine/src/replica/mod.rs \
   'if applied == ApplyOutcome::TooLarge {' \
   'if false {'
-mutant older_entry_replaces_unstored outages/a_value_that_a_recovery server/engine/src/cluster/voucher.rs \
+mutant older_entry_replaces_unstored outages/a_value_that_a_recovery server/cluster/src/voucher.rs \
   'is_some_and(|refused| *refused > version)' \
   'is_some_and(|_| false)'
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::report::StatusFormatter;
 use memring_engine::state::Shared;
 use memring_engine::worker::Worker;

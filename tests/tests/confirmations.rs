@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use memring_cluster::now::{Mono, Now};
 use memring_engine::effect::{Effect, LinkId, Ticket};
-use memring_engine::now::{Mono, Now};
 use memring_engine::worker::Worker;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::flush::FlushState;

@@ -1,6 +1,6 @@
 //! A replica gets no value that it has already, or that it would drop.
 
-use memring_engine::cluster::health::HEARD_FOR;
+use memring_cluster::health::HEARD_FOR;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, LinkId};
-use memring_engine::now::Now;
 use memring_engine::worker::Worker;
 use memring_messages::{Features, Message, ReadRequest, Replicate, Reply, Request, wire};
 use memring_protocol::frame::ReadRequestRef;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::cluster::health::RELAPSE_WINDOW;
+use memring_cluster::health::RELAPSE_WINDOW;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::state::Settings;
 use memring_engine::worker::Worker;

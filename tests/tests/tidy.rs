@@ -148,7 +148,7 @@ fn function_name(line: &str) -> Option<&str> {
     (before.split_whitespace().all(plain) && named).then_some(name)
 }
 
-/// The module that a file of a crate is, as a path: `crate::cluster::read`.
+/// The module that a file of a crate is, as a path: `crate::worker::read`.
 fn module_of(path: &str) -> Vec<String> {
     let inside = path.split_once("/src/").map_or(path, |(_, inside)| inside).trim_end_matches(".rs");
     let parts = inside.split('/').filter(|part| !["mod", "lib", "main"].contains(part));
@@ -321,15 +321,14 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's layers, each with those that it may import.
-const ENGINE_LAYERS: [(&str, &[&str]); 8] = [
-    ("cluster", &[]),
+const ENGINE_LAYERS: [(&str, &[&str]); 7] = [
     ("estimate", &[]),
-    ("state", &["estimate", "cluster"]),
-    ("replica", &["state", "cluster"]),
-    ("report", &["state", "estimate", "cluster"]),
+    ("state", &["estimate"]),
+    ("replica", &["state"]),
+    ("report", &["state", "estimate"]),
     ("disk", &["state"]),
-    ("control", &["replica", "report", "state", "estimate", "cluster"]),
-    ("worker", &["replica", "report", "state", "cluster"]),
+    ("control", &["replica", "report", "state", "estimate"]),
+    ("worker", &["replica", "report", "state"]),
 ];
 
 #[test]
@@ -344,10 +343,12 @@ fn the_engines_layers_know_only_those_below_them() {
         violations.extend(naming(&format!("server/engine/src/{layer}"), &banned, &nobody));
     }
 
-    // These two layers decide without any stored item.
-    for (layer, module) in [("cluster", "memring_store::buffer_pool"), ("estimate", "memring_store::policy")] {
+    // These two decide without any stored item.
+    for (layer, module) in
+        [("server/cluster/src", "memring_store::buffer_pool"), ("server/engine/src/estimate", "memring_store::policy")]
+    {
         let is_allowed = |_: &str, path: &str| path.starts_with(module);
-        violations.extend(naming(&format!("server/engine/src/{layer}"), &["memring_store"], &is_allowed));
+        violations.extend(naming(layer, &["memring_store"], &is_allowed));
     }
     assert_none(&violations);
 }
@@ -496,7 +497,7 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             .any(|word| has_word(code, &format!("{word} {item}")))
     };
     let layer = |path: &str| {
-        if path.starts_with("server/store/") { Some("store".to_owned()) } else { module_of(path).get(1).cloned() }
+        if path.starts_with("server/engine/") { module_of(path).get(1).cloned() } else { crate_of(path) }
     };
     let mut definers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (source, code) in sources.iter().zip(&codes) {
@@ -545,6 +546,10 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
     named
 }
 
+fn crate_of(path: &str) -> Option<String> {
+    path.split_once("/src/").map(|(folder, _)| folder.to_owned())
+}
+
 fn leading_name(code: &str) -> &str {
     code.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
@@ -562,7 +567,8 @@ fn reached<'a>(named: &BTreeMap<&'a str, BTreeSet<&'a str>>, from: &'a str) -> B
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_cycle_of_the_engines_files_is_longer_than_six() {
     let is_of = |source: &Source, root| source.path.starts_with(root) && !source.is_test();
-    let engine = |source: &Source| is_of(source, "server/engine/src/") || is_of(source, "server/store/src/");
+    let roots = ["server/engine/src/", "server/cluster/src/", "server/store/src/"];
+    let engine = |source: &Source| roots.into_iter().any(|root| is_of(source, root));
     let sources: Vec<Source> = rust_sources().into_iter().filter(engine).collect();
     let named = named_files(&sources);
     let reach: BTreeMap<&str, BTreeSet<&str>> = named.keys().map(|file| (*file, reached(&named, file))).collect();
@@ -591,9 +597,9 @@ fn cluster_does_not_see_the_codecs() {
         "memring_messages::wire",
     ];
     let gossips = |file: &str, path: &str| {
-        in_layer(file, "server/engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
+        in_layer(file, "server/cluster/src/membership") && path.starts_with("memring_protocol::gossip")
     };
-    assert_none(&naming("server/engine/src/cluster", &banned, &gossips));
+    assert_none(&naming("server/cluster/src", &banned, &gossips));
 }
 
 #[test]
@@ -640,6 +646,7 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
         ("protocol/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "memring-client"][..]),
         ("server/messages/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "bincode"]),
         ("server/store/Cargo.toml", &["tokio", "rand", "memring-messages", "memring-engine", "bincode"]),
+        ("server/cluster/Cargo.toml", &["tokio", "memring-engine", "bincode"]),
         ("server/engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
         ("client/Cargo.toml", &["memring-engine", "memring-server", "bincode"]),
         ("server/Cargo.toml", &["memring-client", "bincode"]),
@@ -721,7 +728,15 @@ fn no_log_line_above_debug_holds_what_clients_store() {
         "key", "keys", "value", "values", "item", "entry", "command", "request", "response", "reply", "effect",
         "packet", "frame", "message",
     ];
-    let layers = ["server/src/", "server/engine/src/", "server/store/src/", "protocol/src/", "client/src/", "cli/src/"];
+    let layers = [
+        "server/src/",
+        "server/engine/src/",
+        "server/cluster/src/",
+        "server/store/src/",
+        "protocol/src/",
+        "client/src/",
+        "cli/src/",
+    ];
     let (mut calls, mut violations) = (0, Vec::new());
     for source in rust_sources().iter().filter(|source| layers.iter().any(|layer| source.path.starts_with(layer))) {
         for (line, call) in log_calls(source) {
@@ -869,7 +884,7 @@ fn links_in_markdown_lead_to_files_that_exist() {
 #[test]
 fn use_trees_are_spelled_out_and_super_is_resolved() {
     let source = Source {
-        path: "server/engine/src/cluster/read.rs".to_owned(),
+        path: "server/engine/src/worker/read.rs".to_owned(),
         text:
             "use crate::{store::Store, node};\nuse super::super::store;\nuse memring_protocol::{\n    key::Key,\n    \
                text::{self, line},\n};\nlet x = memring_protocol::frame::decode(y);\n// crate::store\n"

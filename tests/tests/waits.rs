@@ -1,6 +1,6 @@
 //! Waits that last as long as other nodes load or copy items, and no longer.
 
-use memring_engine::cluster::departure::StopWait;
+use memring_cluster::departure::StopWait;
 use memring_engine::state::Settings;
 use memring_protocol::gossip::{Envelope, LoadingNotice};
 use memring_protocol::ring::NodeName;

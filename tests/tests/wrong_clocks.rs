@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use memring_cluster::now::{Now, TIME_UNKNOWN};
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::{Now, TIME_UNKNOWN};
 use memring_engine::state::LossCause;
 use memring_engine::worker::Worker;
 use memring_protocol::text::{ParseStep, Response, TextLimits, parse};

@@ -5,9 +5,9 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
+use memring_cluster::now::{Mono, Now};
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
-use memring_engine::now::{Mono, Now};
 use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;

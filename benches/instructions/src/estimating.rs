@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::control::Control;
-use memring_engine::now::{Mono, Now};
 use memring_engine::report::estimate_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use memring_engine::cluster::membership::{MemberView, Membership, MembershipConfig, MembershipEffect};
-use memring_engine::now::Mono;
+use memring_cluster::membership::{MemberView, Membership, MembershipConfig, MembershipEffect};
+use memring_cluster::now::Mono;
 use memring_protocol::gossip::{Envelope, NodeId, Packet};
 use memring_protocol::ring::MemberState;
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU16;
 
-use memring_engine::cluster::membership::JoinKind;
+use memring_cluster::membership::JoinKind;
 use memring_protocol::key::Token;
 
 use super::limits::Network;

@@ -32,7 +32,7 @@ mod variables;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use memring_engine::cluster::departure::StopWait;
+use memring_cluster::departure::StopWait;
 pub use memring_engine::state::MemcachedCompatSettings;
 use memring_engine::state::Settings;
 use memring_protocol::ring::NodeName;

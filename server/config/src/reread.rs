@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_stop_wait_that_was_set_limits_the_whole_stop_even_if_it_is_the_default() {
-        use memring_engine::cluster::departure::StopWait;
+        use memring_cluster::departure::StopWait;
 
         let limit = |variables, file| edit(variables, file, file).expect("a valid file").config.stop_limit();
         let minute = std::time::Duration::from_secs(60);

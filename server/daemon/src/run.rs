@@ -36,9 +36,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use memring_engine::cluster::hints::HintDiskResult;
+use memring_cluster::hints::HintDiskResult;
+use memring_cluster::now::Mono;
 use memring_engine::effect::FinishedJob;
-use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use memring_cluster::hints::HintDiskCall;
+use memring_cluster::now::ClusterTime;
 use memring_messages::{Message, Replicate};
 use memring_protocol::message::{Acknowledgement, RequestId};
 use memring_protocol::partial::Omission;
@@ -9,9 +11,7 @@ use memring_protocol::text::Response;
 use memring_store::disk::DiskRead;
 use smallvec::SmallVec;
 
-use crate::cluster::hints::HintDiskCall;
 use crate::event::Event;
-use crate::now::ClusterTime;
 pub use crate::replica::job::{FinishedJob, RecoveryJob};
 
 /// Identifies a client's request on this thread, by connection and sequence number.

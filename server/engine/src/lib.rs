@@ -1,4 +1,4 @@
-//! The deterministic core of a memring node: all its state and decisions.
+//! The deterministic core of a memring node: its state, and the steps that serve requests and keep the cluster.
 //!
 //! It has no socket, clock, thread, tokio or randomness of its own. Every input carries `now` and every output is a
 //! value, so one seed replays a whole cluster.
@@ -13,27 +13,22 @@
 //!   replica/  answers from the local copy     report/  statistics and views     disk/  files of values
 //!                │                               │
 //!   state/    what all threads share ────────────┘
-//!                │                               estimate/  the hit ratio at other sizes
-//!   cluster/  quorum, read, mutation, membership, ring, hints
+//!                │
+//!   estimate/ the hit ratio at other sizes
 //! ```
 //!
-//! Imports go down only. The items themselves are in the crate [`memring_store`].
-//!
-//! A *replica* is a node that the ring chooses to hold a copy of a partition. The *leader* is the replica that orders
-//! the partition's writes.
+//! Imports go down only. The protocol's decisions are in the crate [`memring_cluster`], and the items in
+//! [`memring_store`].
 //!
 //! Errors of peers, clients and networks are returned as a `Result`. A broken invariant of the engine itself panics,
 //! and a release build then aborts: a node with inconsistent state must stop answering, and the other replicas hold its
 //! data.
 
-pub mod clock;
-pub mod cluster;
 pub mod control;
 pub mod disk;
 pub mod effect;
 pub mod estimate;
 pub mod event;
-pub mod now;
 pub mod replica;
 pub mod report;
 pub mod state;

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::worker::RequestWindow;
 
 use super::WorkerLoop;

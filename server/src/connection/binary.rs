@@ -6,7 +6,7 @@
 //! A request with a large value waits (`block_wait`) until the budget for such values has space. A *guard* checks the
 //! rights of a restricted client.
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::{RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, ErrorReply, ParseStep, Response};

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
+use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::Now;
 use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
 use memring_protocol::text::TextLimits;
 use memring_store::buffer_pool::size_for_worker;

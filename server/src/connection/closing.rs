@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use crate::net::reactor::{Schedule, Socket};
 use crate::node::context::ServerContext;

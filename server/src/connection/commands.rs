@@ -5,7 +5,7 @@
 //! them. Most clients never need the special cases: a *long get* has so many keys that it runs in batches, a *block* is
 //! a large value that is received into its own buffer, and a *guard* checks a restricted client's rights.
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::{LongGet, RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::text::{Command, ErrorReply, ParseStep, parse_core};
 use memring_store::PREFETCH_KEYS_MAX;

@@ -5,7 +5,7 @@
 
 use std::io::Write;
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::report::{self, DumpCursor};
 use memring_engine::state::Shared;
 use memring_protocol::entry::{ItemMarks, WallOffset};

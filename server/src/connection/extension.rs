@@ -1,6 +1,6 @@
 //! Parses an [`Extension`], checks it like any other command, and starts it.
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::{Extension, WorkerRequest};
 use memring_protocol::feed::FeedRequest;
 use memring_protocol::key::KEY_BYTES_MAX;

@@ -7,7 +7,7 @@ use std::io;
 use std::slice;
 
 use bytes::{Buf, BytesMut};
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::OUTPUT_BYTES_MAX;
 use memring_protocol::binary::parse_fast;
 use memring_protocol::key::KeyRef;

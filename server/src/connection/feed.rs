@@ -1,7 +1,7 @@
 //! Serves `feed read`. When the node stops, a reader stays until the other clients have finished and it has read their
 //! writes, so that a graceful shutdown leaves no gap even if no other node has logged them.
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::report::{feed_page, feed_response};
 use memring_protocol::feed::PageRequest;
 use memring_protocol::text::Response;

@@ -7,8 +7,8 @@
 
 use std::cell::Cell;
 
+use memring_cluster::now::{Mono, Now};
 use memring_config::{Rights, Role};
-use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{Access, AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;

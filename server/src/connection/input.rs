@@ -7,7 +7,7 @@
 use std::io;
 
 use bytes::Bytes;
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_store::buffer_pool;
 
 use super::read_buffer::ReadBuffer;

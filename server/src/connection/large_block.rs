@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use memring_engine::now::{Mono, Now};
+use memring_cluster::now::{Mono, Now};
 use memring_engine::worker::{RejectReason, WorkerRequest};
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
 use memring_protocol::text::{ParseStep, awaited_block, parse_core};

@@ -5,8 +5,8 @@
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
+use memring_cluster::now::{Mono, Now};
 use memring_config::{Credential, Rights};
-use memring_engine::now::{Mono, Now};
 use memring_protocol::binary::{
     BINARY_HEADER_BYTES, BINARY_REQUEST, BinaryResponder, Mechanism, SASL_MECHANISM_LIST, SaslStep, Status,
     parse_cram_md5, parse_plain, parse_sasl,

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::LongGet;
 use memring_protocol::text::{Command, ErrorReply, Keys, LineScanner, ParseStep, parse_core};
 

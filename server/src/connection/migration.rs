@@ -10,7 +10,7 @@
 use std::io;
 use std::rc::Rc;
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_protocol::text::LineScanner;
 use tokio::sync::mpsc::OwnedPermit;
 

@@ -48,7 +48,7 @@ mod watch;
 use std::io;
 use std::rc::Rc;
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::{LongGet, Worker};
 use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{LineScanner, WatchKinds};

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use super::replies::Replies;
 use crate::limits::backlog::{Backlog, BacklogShare};

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::worker::WindowShare;
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::Command;

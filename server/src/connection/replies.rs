@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::worker::{
     Footprint, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors, WindowShare, WorkerRequest,
 };

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_protocol::text::Response;
 use smallvec::SmallVec;
 

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::worker::WorkerRequest;
 use memring_protocol::text::{Access, Command, Crawler, ErrorReply, Response, ShutdownMode, SlabClasses, WatchKinds};
 

@@ -12,8 +12,8 @@ use std::cell::Cell;
 use std::slice;
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::Now;
 use memring_engine::worker::{
     AnswerStatus, FastAnswer, Footprint, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest,
 };

@@ -8,7 +8,7 @@
 use std::io;
 use std::time::Duration;
 
-use memring_engine::now::{Mono, Now};
+use memring_cluster::now::{Mono, Now};
 
 use super::input::{Input, PARTIAL_BYTES_MAX};
 use super::{Connection, Mode, Stall};

@@ -7,7 +7,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use memring_engine::now::{Mono, Now};
+use memring_cluster::now::{Mono, Now};
 use memring_engine::worker::Extension;
 use memring_protocol::binary::{self, BINARY_REQUEST, BinaryStep, MetaFlagBuffer};
 use memring_protocol::text::{Command, CommandKeys, ErrorReply, ParseStep, parse_core};

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use crate::limits::connections::Traffic;
 use crate::net::reactor::{ReadResult, Schedule, Socket};

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use parking_lot::Mutex;
 
 /// How often a worker reports its load. A shorter period would mistake one batch of requests for a busy worker.

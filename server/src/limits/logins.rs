@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use parking_lot::Mutex;
 
 use crate::limits::bounded_map::BoundedMap;

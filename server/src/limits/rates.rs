@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_config::{LimitScope, RateLimit};
-use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
 use crate::limits::bounded_map::{BoundedMap, Forgettable};

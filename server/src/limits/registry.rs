@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use parking_lot::Mutex;
 
 use crate::net::listener::Endpoint;

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 /// One request may cost more than the entire bucket, and is paid off later. The debt is capped at this many periods, so
 /// that one large value does not lock its client out for long.

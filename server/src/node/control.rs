@@ -10,10 +10,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::cluster::hints::HintDiskResult;
+use memring_cluster::hints::HintDiskResult;
+use memring_cluster::now::Now;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, FinishedJob};
-use memring_engine::now::Now;
 use memring_engine::state::Shared;
 use tokio::sync::{Notify, mpsc, oneshot};
 

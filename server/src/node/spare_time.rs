@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 /// How often the load is measured. Unused time is saved up for as long.
 const PERIOD: Duration = Duration::from_millis(20);

@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::effect::Effect;
-use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::frame::{PeekedWrite, ReadRequestRef};

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use memring_engine::now::{ClusterTime, Mono, Now};
+use memring_cluster::now::{ClusterTime, Mono, Now};
 use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};

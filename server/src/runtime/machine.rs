@@ -6,9 +6,9 @@
 use std::net::SocketAddr;
 
 use bytes::BytesMut;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
-use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
 use memring_messages::wire::Encoded;
 use memring_messages::{Features, PartialReplicate, ReplicateRef, Reply, Request};

@@ -17,8 +17,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_config::{Config, ListenTls, SecurityOptions};
-use memring_engine::now::Mono;
 use memring_protocol::ring::NodeName;
 use memring_tls::{CaReport, Keyring, PeerConfigs, ServerConfig, ServerCredentials, Session, TlsError, Verify};
 use parking_lot::Mutex;

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use bytes::Bytes;
+use memring_cluster::hints::{HintDiskCall, HintDiskResult, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
 use memring_config::DataDir;
-use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::runtime::threads;
@@ -151,7 +151,7 @@ fn remove(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use memring_engine::cluster::hints::SegmentHeader;
+    use memring_cluster::hints::SegmentHeader;
     use memring_protocol::entry::UnixMillis;
     use memring_protocol::ring::{NodeName, RingId};
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use memring_engine::cluster::forecast::{Forecast, TimeLeft};
-use memring_engine::now::Mono;
+use memring_cluster::forecast::{Forecast, TimeLeft};
+use memring_cluster::now::Mono;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 

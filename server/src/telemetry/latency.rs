@@ -9,7 +9,7 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::state::Counter;
 use memring_engine::worker::{AnswerStatus, FastAnswer};
 use memring_protocol::level::Level;

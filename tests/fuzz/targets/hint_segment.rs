@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use memring_engine::cluster::hints::{ParsedRecord, SegmentHeader, parse_record, scan, write_record};
+use memring_cluster::hints::{ParsedRecord, SegmentHeader, parse_record, scan, write_record};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::{NodeName, RingId};
 

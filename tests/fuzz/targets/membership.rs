@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use libfuzzer_sys::fuzz_target;
-use memring_engine::cluster::membership::{MEMBERS_MAX, Membership, MembershipConfig, MembershipEffect};
-use memring_engine::now::Mono;
+use memring_cluster::membership::{MEMBERS_MAX, Membership, MembershipConfig, MembershipEffect};
+use memring_cluster::now::Mono;
 use memring_protocol::gossip::{Envelope, NodeId, PACKET_BYTES_MAX, Packet};
 use memring_protocol::ring::NodeName;
 

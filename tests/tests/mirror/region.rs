@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use memring_engine::cluster::departure::StopWait;
+use memring_cluster::departure::StopWait;
 use memring_engine::state::{Settings, UnmetPolicy};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::ring::NodeName;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_engine::control::Control;
-use memring_engine::now::Now;
 use memring_engine::report::estimate_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;

@@ -1,6 +1,6 @@
 //! Input that no correct peer sends and no intact file contains: the node refuses it, counts it, and keeps serving.
 
-use memring_engine::cluster::quorum::REPLICAS_MAX;
+use memring_cluster::quorum::REPLICAS_MAX;
 use memring_engine::effect::LinkId;
 use memring_engine::state::alone::{AloneStop, ItemLoader};
 use memring_messages::Request;

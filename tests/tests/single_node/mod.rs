@@ -14,10 +14,10 @@ mod stats;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::event::Event;
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::state::DrainState;
 
 /// Event loops run at least once a second. One without a heartbeat for this long hangs.

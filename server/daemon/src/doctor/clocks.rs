@@ -1,6 +1,6 @@
 //! Names a wrong clock as a cause, also if the clock of the caller is just as wrong.
 
-use memring_engine::cluster::clocks::SKEW_REASON;
+use memring_cluster::clocks::SKEW_REASON;
 use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 
 use super::DoctorNote;

@@ -7,7 +7,7 @@ mod loss;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use memring_engine::cluster::ring::awaited_zones;
+use memring_cluster::ring::awaited_zones;
 use memring_protocol::key::Partition;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, Placement, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;

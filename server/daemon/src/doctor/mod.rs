@@ -10,8 +10,8 @@ mod report;
 mod rules;
 mod sizing;
 
-pub use memring_engine::cluster::forecast::TimeLeft;
-pub use memring_engine::cluster::membership::OtherRing;
+pub use memring_cluster::forecast::TimeLeft;
+pub use memring_cluster::membership::OtherRing;
 pub use memring_engine::report::EstimateView;
 use serde::Serialize;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use memring_engine::cluster::availability::FaultyLink;
-use memring_engine::cluster::membership::OtherRing;
+use memring_cluster::availability::FaultyLink;
+use memring_cluster::membership::OtherRing;
 use memring_engine::report::EstimateView;
 use serde::{Deserialize, Serialize};
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use memring_engine::cluster::availability::FaultyLink;
-use memring_engine::cluster::membership::OtherRing;
+use memring_cluster::availability::FaultyLink;
+use memring_cluster::membership::OtherRing;
 use memring_protocol::level::majority;
 use memring_server::telemetry::recent::WINDOW_MINUTES;
 

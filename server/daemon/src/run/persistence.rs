@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use memring_cluster::departure::StopWait;
+use memring_cluster::now::Mono;
 use memring_config::Config;
 use memring_config::DataDir;
-use memring_engine::cluster::departure::StopWait;
-use memring_engine::now::Mono;
 use memring_engine::state::LossCause;
 use memring_server::node::control::ControlLoop;
 use memring_server::node::volume;

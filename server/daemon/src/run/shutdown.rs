@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use memring_engine::cluster::departure::StopWait;
+use memring_cluster::departure::StopWait;
 use memring_engine::control::Control;
 use memring_server::node::control::ControlLoop;
 use memring_server::runtime::signals::Signals;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use crate::admin::Admin;
 use crate::node::join::JoinVerdict;

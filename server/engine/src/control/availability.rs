@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::availability::{Availability, Presence, RingSnapshot, Severity};
+use memring_cluster::membership::{MemberView, Membership};
+use memring_cluster::now::Mono;
 use memring_protocol::level::Level;
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingId, RingMember};
 use memring_protocol::version::Slot;
 
-use crate::cluster::availability::{Availability, Presence, RingSnapshot, Severity};
-use crate::cluster::membership::{MemberView, Membership};
-use crate::now::Mono;
 use crate::state::{Layout, Shared};
 
 /// How often to check whether members have completed their copies.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use memring_store::STEP_ENTRIES;
 
-use crate::now::Mono;
+use memring_cluster::now::Mono;
 
 /// About twice as long as a step takes, so that workers find the locks free and keep most of the CPU time.
 const STEP_INTERVAL: Duration = Duration::from_millis(2);

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::recovery::{FetchStream, Recovery};
 use memring_messages::{Message, Request};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchRange, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, Slot, Version};
 
-use crate::cluster::recovery::{FetchStream, Recovery};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::members::CALL_TIMEOUT;
 
 /// The start of the control thread's request ids, which differ from those of all workers.

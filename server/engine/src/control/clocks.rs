@@ -1,6 +1,6 @@
 //! Decides when this node knows the cluster's time. Stamps, expiry and flushes depend on it.
 //!
-//! A starting node does not trust its own clock. Its cluster time is [unknown](crate::now::TIME_UNKNOWN) and stands
+//! A starting node does not trust its own clock. Its cluster time is [unknown](memring_cluster::now::TIME_UNKNOWN) and stands
 //! still, so no item expires and no delayed flush happens. It adopts no ring config either, so it issues no stamps and
 //! counts in no quorum. It becomes *synchronized* when it has sampled the time of a ring, or founds one with nodes
 //! whose clocks agree. A later correction of a wall clock changes only the meaning of clients' Unix times.
@@ -9,17 +9,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::clocks::{PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};
+use memring_cluster::membership::Membership;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::ring::RingConsensus;
+use memring_cluster::stop_time::{RING_TIME_MIN, RingClocks, StopTime, StopTimeError, check_not_ahead};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::message::NodeStatus;
 use memring_protocol::ring::{Epoch, MemberState, NodeName, RingConfig, RingId};
 
 use super::node_clock::NodeClock;
-use crate::cluster::clocks::{PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};
-use crate::cluster::membership::Membership;
-use crate::cluster::ring::RingConsensus;
-use crate::cluster::stop_time::{RING_TIME_MIN, RingClocks, StopTime, StopTimeError, check_not_ahead};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::replica::plausible::AHEAD_MAX_MS;
 use crate::state::Shared;
 use crate::state::saved::SavedCopies;
@@ -356,12 +356,12 @@ impl TimeSync {
 
 #[cfg(test)]
 mod tests {
+    use memring_cluster::now::TIME_UNKNOWN;
     use memring_protocol::ring::{MemberStatus, RingMember, Share};
     use memring_protocol::version::Slot;
 
     use super::*;
     use crate::control::Control;
-    use crate::now::TIME_UNKNOWN;
     use crate::state::Settings;
 
     #[test]

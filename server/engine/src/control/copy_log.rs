@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::forecast::TimeLeft;
-use crate::now::Mono;
+use memring_cluster::forecast::TimeLeft;
+use memring_cluster::now::Mono;
+
 use crate::state::{LossCause, Shared};
 
 /// The time between two lines about the progress.

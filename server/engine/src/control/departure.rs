@@ -16,6 +16,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::departure::{CopyRequirement, OtherCopies, StopWait, needed_to_stop};
+use memring_cluster::membership::{MemberView, Membership};
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::quorum::Slots;
+use memring_cluster::ring::RingConsensus;
 use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -26,12 +31,7 @@ use memring_store::disk::{DiskRead, LoadOutcome};
 
 use super::calls::{CallKind, ControlCalls};
 use super::handover::ValueHandover;
-use crate::cluster::departure::{CopyRequirement, OtherCopies, StopWait, needed_to_stop};
-use crate::cluster::membership::{MemberView, Membership};
-use crate::cluster::quorum::Slots;
-use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{CopyProgress, DrainState, DrainView, Layout, Shared, Topology};
 
 /// How often this node announces that it is stopping, because packets get lost.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::now::{Mono, Now};
 use memring_messages::{Features, Reply, Request};
 use memring_protocol::estimate::{Estimate, EstimateMessage, ReadCounts, Sample, SampleBatch};
 use memring_protocol::key::Token;
@@ -23,7 +24,6 @@ use memring_store::MemoryShare;
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::estimate::{CacheModel, INITIAL_RATE, NamespaceModel, Simulation};
-use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
 
 /// A node that starts with less memory takes no part: its hundredth would hold too few keys.

@@ -13,6 +13,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::recovery::{FetchStream, Recovery};
 use memring_messages::{Features, Request};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
@@ -21,9 +23,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::calls::{CallKind, ControlCalls, PendingFetch};
 use super::saved_copies::SavedCopyTracker;
-use crate::cluster::recovery::{FetchStream, Recovery};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::replica::delta::DeltaPosition;
 use crate::state::Shared;
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use litemap::LiteMap;
+use memring_cluster::now::Now;
 use memring_messages::Request;
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
@@ -21,7 +22,6 @@ use memring_store::{ExportCursor, ExportedItem, RemainingValue, StubValue};
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::state::{Layout, Shared, Topology};
 
 /// The most messages without a reply. Two keep a link busy, and little waits in memory.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use memring_cluster::hints::{DiskContext, HintDiskResult};
+use memring_cluster::now::Now;
 use memring_protocol::version::Slot;
 
 use super::Control;
-use crate::cluster::hints::{DiskContext, HintDiskResult};
 use crate::effect::Effect;
-use crate::now::Now;
 
 impl Control {
     /// Handles the result of an [`Effect::HintDisk`].

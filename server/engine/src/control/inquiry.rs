@@ -11,12 +11,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::runs::RunReports;
+use memring_cluster::saved_copies::{SavedCopyError, SavedPlacement};
+use memring_cluster::stop_time::{CATCH_UP_MAX_MS, check_not_ahead};
 use memring_protocol::ring::{NodeName, RingConfig};
 
-use crate::cluster::runs::RunReports;
-use crate::cluster::saved_copies::{SavedCopyError, SavedPlacement};
-use crate::cluster::stop_time::{CATCH_UP_MAX_MS, check_not_ahead};
-use crate::now::{Mono, Now};
 use crate::state::saved::SavedCopies;
 
 /// How long the inquiry waits for answers. It waits for founders until `--start-wait` has passed if too few earlier

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::membership::Membership;
+use memring_cluster::now::{Mono, Now};
 use memring_messages::{Features, Request};
 use memring_protocol::entry::Body;
 use memring_protocol::key::{KEY_BYTES_MAX, Partition, Token};
@@ -18,9 +20,7 @@ use memring_store::{KeeperRanks, Rank, ValueOrigin};
 
 use super::calls::{CallKind, ControlCalls};
 use super::reports::ReportQueue;
-use crate::cluster::membership::Membership;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Layout, Shared, Topology};
 
 /// The bytes of values after which a tick requests no more: 20 MB a second. Hot items are wanted again soon.

@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::leadership::{Condition, Leadership};
+use memring_cluster::membership::Membership;
+use memring_cluster::now::{Mono, Now};
 use memring_messages::{Reply, Request};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::majority;
@@ -23,10 +26,7 @@ use memring_protocol::ring::{Epoch, RingMember};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::leadership::{Condition, Leadership};
-use crate::cluster::membership::Membership;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Layout, Shared, Topology};
 
 /// How often the members' conditions are renewed.

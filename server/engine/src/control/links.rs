@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::health::UNREACHABLE_AFTER;
+use memring_cluster::links::LinkMap;
+use memring_cluster::membership::Membership;
+use memring_cluster::now::{Mono, Now};
 use memring_messages::{Features, LinkReport, Request};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::health::UNREACHABLE_AFTER;
-use crate::cluster::links::LinkMap;
-use crate::cluster::membership::Membership;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
 
 /// How often this node renews its report and the map.

@@ -9,6 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::clocks::SKEW_MAX_MS;
+use memring_cluster::membership::{MergeFlush, RingMerge};
+use memring_cluster::now::Now;
+use memring_cluster::ring::JoinFindings;
 use memring_protocol::flush::FlushState;
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Slot, Stamp};
@@ -16,11 +20,7 @@ use memring_protocol::version::{Slot, Stamp};
 use super::Control;
 use super::repair::AntiEntropy;
 use super::reports::ReportQueue;
-use crate::cluster::clocks::SKEW_MAX_MS;
-use crate::cluster::membership::{MergeFlush, RingMerge};
-use crate::cluster::ring::JoinFindings;
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::replica::plausible::TIME_MAX_MS;
 use crate::state::Topology;
 

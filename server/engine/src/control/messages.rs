@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use memring_cluster::now::Now;
 use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::message::{
     AntiEntropyReply, ControlReply, ControlRequest, LastStop, RecoveryRequest, Refusal, RequestId,
@@ -15,7 +16,6 @@ use super::peers::own_timeouts;
 use super::prefixes::Pong;
 use super::{Control, keepers};
 use crate::effect::{Effect, LinkId};
-use crate::now::Now;
 use crate::replica::pages::ReplyTo;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;

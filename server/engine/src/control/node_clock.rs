@@ -9,11 +9,11 @@
 //! | this machine's wall clock | the time of a new ring |
 //! | the clients' wall clock, which is the median of the members' | the Unix times in commands |
 
+use memring_cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, SKEW_MAX_MS, SLEW_EVERY, slew_step};
+use memring_cluster::now::{ClusterTime, Mono};
 use memring_protocol::entry::{UnixMillis, WallOffset};
 
-use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, SKEW_MAX_MS, SLEW_EVERY, slew_step};
 use crate::effect::Effect;
-use crate::now::{ClusterTime, Mono};
 use crate::state::Shared;
 
 #[derive(Clone, Copy, Debug)]

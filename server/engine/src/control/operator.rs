@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use memring_cluster::departure::StopWait;
+use memring_cluster::now::Now;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::ring::{MemberState, NodeName};
@@ -9,9 +11,7 @@ use memring_protocol::version::Slot;
 use serde::{Deserialize, Serialize};
 
 use super::Control;
-use crate::cluster::departure::StopWait;
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::state::Layout;
 
 /// What a removal does: the JSON of `/api/remove`.

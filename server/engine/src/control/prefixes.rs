@@ -12,14 +12,14 @@
 use std::net::SocketAddr;
 
 use litemap::LiteMap;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::prefix_retention::PrefixRetention;
 use memring_protocol::message::{NodeStatus, PrefixReply};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::NodeName;
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::prefix_retention::PrefixRetention;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
 
 /// A peer's answer to a ping.

@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use litemap::LiteMap;
+use memring_cluster::now::Now;
+use memring_cluster::repair::{RepairQuery, RepairScheduler, ReplicaPair};
 use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery, Features, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
@@ -19,9 +21,7 @@ use memring_protocol::message::{AntiEntropyReply, AntiEntropyResult};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::repair::{RepairQuery, RepairScheduler, ReplicaPair};
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
 use crate::state::{Layout, Shared, Topology};
 

@@ -7,6 +7,8 @@
 use std::net::SocketAddr;
 
 use litemap::LiteMap;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::ping_schedule::STATUS_PING_EVERY;
 use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, Request};
 use memring_protocol::key::Token;
 use memring_protocol::limits::{LISTED_ENTRIES_MAX, POPULAR_ITEMS_MAX};
@@ -14,9 +16,7 @@ use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Slot, Version};
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::ping_schedule::STATUS_PING_EVERY;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::Shared;
 
 /// In a ring of up to this many members, reports leave at once.

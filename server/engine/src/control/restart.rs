@@ -1,6 +1,11 @@
 //! Exchanges reports on earlier runs. [`ClusterRestart`] chooses the founders of a ring by them, and the saved copies
 //! are kept or dropped.
 
+use memring_cluster::now::Now;
+use memring_cluster::restart::{ClusterRestart, RestartConfig};
+use memring_cluster::ring::{Founders, VisibleNode, check_config};
+use memring_cluster::runs::{RunObserver, RunReports};
+use memring_cluster::stop_time::StopTime;
 use memring_messages::{Request, RunQuery, RunReport, SeenMembers};
 use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, NodeStatus};
@@ -9,12 +14,7 @@ use memring_protocol::ring::{MemberState, NodeName};
 use super::Control;
 use super::calls::CallKind;
 use super::clocks::StopAge;
-use crate::cluster::restart::{ClusterRestart, RestartConfig};
-use crate::cluster::ring::{Founders, VisibleNode, check_config};
-use crate::cluster::runs::{RunObserver, RunReports};
-use crate::cluster::stop_time::StopTime;
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Settings, Shared};
 

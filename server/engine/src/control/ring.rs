@@ -5,6 +5,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use memring_cluster::clocks::SKEW_REASON;
+use memring_cluster::membership::{MemberView, Membership, MembershipEffect};
+use memring_cluster::now::Now;
+use memring_cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_copies};
 use memring_messages::Request;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::ControlRequest;
@@ -12,11 +16,7 @@ use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
 use super::calls::CallKind;
 use super::{Control, ring_log};
-use crate::cluster::clocks::SKEW_REASON;
-use crate::cluster::membership::{MemberView, Membership, MembershipEffect};
-use crate::cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_copies};
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::state::{Layout, Topology};
 
 impl Control {

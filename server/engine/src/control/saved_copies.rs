@@ -12,6 +12,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::runs::RunReports;
+use memring_cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, Provenance, Refusal};
@@ -19,9 +22,6 @@ use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
 
 use super::copy_history::{CopyHistory, check_periods_overlap};
 use super::inquiry::Inquiry;
-use crate::cluster::runs::RunReports;
-use crate::cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
-use crate::now::{Mono, Now};
 use crate::replica::delta::Denial;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};

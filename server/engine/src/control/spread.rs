@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
 use memring_messages::Request;
 use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberStatus, RingMember};
@@ -13,7 +14,6 @@ use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::Shared;
 
 /// How long the members must stay the same. A load balancer needs some seconds to use a new one.

@@ -2,11 +2,11 @@
 //!
 //! A value is kept if it was read since it was written, or if its segment is *sparse*: mostly garbage.
 
+use memring_cluster::now::Now;
 use memring_store::disk::{LoadOutcome, Stub, Victim};
 
 use super::file;
 use super::writer::DiskWriter;
-use crate::now::Now;
 
 impl DiskWriter {
     /// Writes the pending values and frees segments for more. Call it when

@@ -8,6 +8,7 @@
 
 use std::io;
 
+use memring_cluster::now::{Mono, Now};
 use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_store::disk::WriteStream;
@@ -15,7 +16,6 @@ use memring_store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
 use super::writer::{DiskWriter, Footer};
-use crate::now::{Mono, Now};
 use crate::state::LossCause;
 use crate::state::alone::{AloneStop, ItemLoader};
 

@@ -8,12 +8,12 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
 use memring_store::disk::footer::{END_BYTES, FooterChain, FooterRead, SegmentLabel};
 use memring_store::disk::{DiskTier, Stub};
 
 use super::file::DiskFile;
 use super::header::{FileIdentity, RunRecord};
-use crate::now::{Mono, Now};
 use crate::state::Shared;
 
 /// The delay before a disk that failed a write is tried again.

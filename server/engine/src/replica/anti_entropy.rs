@@ -1,8 +1,10 @@
 //! The store's side of anti-entropy: compares this node's copies with another replica's, and queues what it lacks.
 //!
-//! [`crate::cluster::repair`] explains the steps of a comparison, and schedules them. This file answers queries, and
+//! [`memring_cluster::repair`] explains the steps of a comparison, and schedules them. This file answers queries, and
 //! builds the lists for this node's own queries.
 
+use memring_cluster::quorum::Slots;
+use memring_cluster::repair::{ListDiff, ListSpec, QueuedEntries, diff_lists};
 use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -15,8 +17,6 @@ use memring_protocol::version::{Slot, Version};
 use memring_store::{CopyDigests, PREFETCH_KEYS_MAX, STEP_ENTRIES, VersionPage};
 
 use super::admit;
-use crate::cluster::quorum::Slots;
-use crate::cluster::repair::{ListDiff, ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 
 /// A new list is only started if the message can take this many more entries.

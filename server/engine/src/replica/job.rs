@@ -3,6 +3,7 @@
 //! A fetch takes three jobs: the recovering replica describes what it holds, the source builds a page, and the replica
 //! stores that. A copy may be dropped or emptied while a job runs, so the control thread checks each result.
 
+use memring_cluster::recovery::AttemptWatch;
 use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{DeltaQuery, FetchReply};
@@ -12,7 +13,6 @@ use memring_protocol::witness::WitnessedValue;
 use memring_store::{MissingValue, RecoveredEntry};
 
 use super::delta::{self, DeltaPosition, Denial};
-use crate::cluster::recovery::AttemptWatch;
 use crate::state::Shared;
 
 /// Work for another thread than the control thread: about one page of entries.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_messages::{Message, Reply};
 use memring_protocol::entry::Body;
 use memring_protocol::message::{FetchReply, Refusal, RequestId};
@@ -11,7 +12,6 @@ use memring_store::MissingValue;
 use memring_store::disk::{DiskRead, LoadOutcome};
 
 use crate::effect::{Effect, LinkId};
-use crate::now::Mono;
 
 /// The most pages that wait. Each replica requests a few at a time; further requests are refused and retried.
 const PAGES_MAX: usize = 64;

@@ -14,7 +14,7 @@ use memring_protocol::message::{
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
 
-use crate::now::TIME_UNKNOWN;
+use memring_cluster::now::TIME_UNKNOWN;
 
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;

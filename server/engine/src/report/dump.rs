@@ -3,10 +3,10 @@
 //! Each page is read in one go between requests, and the reader may take any time between pages. A page holds entire
 //! ranges of the index, so an item costs the same in a store of any size.
 
+use memring_cluster::now::Now;
 use memring_protocol::key::Token;
 use memring_store::ItemMetadata;
 
-use crate::now::Now;
 use crate::state::Shared;
 
 /// The most ranges in one page, which limits its time if the store is nearly empty.

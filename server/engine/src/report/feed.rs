@@ -1,6 +1,7 @@
 //! The answers to `feed read` and `feed notes`.
 
 use bytes::Bytes;
+use memring_cluster::now::TIME_UNKNOWN;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::{Change, ChangeKind, Members, Notes, Page, PageRequest, Position, intersection};
 use memring_protocol::level::majority;
@@ -8,7 +9,6 @@ use memring_protocol::ring::RingConfig;
 use memring_protocol::text::{ErrorReply, Response};
 
 use super::discovery::{client_address, config_text};
-use crate::now::TIME_UNKNOWN;
 use crate::state::feed::flush_notes;
 use crate::state::{Shared, Topology, Transport};
 

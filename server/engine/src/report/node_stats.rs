@@ -2,6 +2,7 @@
 //!
 //! A snapshot takes each lock briefly and visits every partition once, which takes some hundred microseconds.
 
+use memring_cluster::health::Verdict;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
@@ -9,7 +10,6 @@ use memring_store::disk::DiskStats;
 use memring_store::{HotKey, StoreStats};
 
 use super::cluster_view;
-use crate::cluster::health::Verdict;
 use crate::state::{Counters, DrainView, NamespaceReport, ProcessStats, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 
 /// The states that a member can be in: those of [`MemberRow::state`](super::MemberRow::state).

@@ -5,6 +5,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use memring_cluster::availability::Availability;
+use memring_cluster::membership::OtherRing;
 use memring_protocol::key::PARTITIONS;
 use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use serde::Serialize;
@@ -12,8 +14,6 @@ use serde::Serialize;
 use super::discovery::client_port;
 use super::estimate::{EstimateView, estimate_view};
 use super::stats::NamespaceRow;
-use crate::cluster::availability::Availability;
-use crate::cluster::membership::OtherRing;
 use crate::state::{DrainView, LevelsView, PingReport, Shared, Topology, Transport};
 
 /// Clients' commands for keys, by the names of `stats`: their sum is a member's `operations`.

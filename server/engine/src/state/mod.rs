@@ -31,6 +31,7 @@ mod wall_clock;
 use std::sync::Arc;
 
 use arc_swap::Guard;
+use memring_cluster::clock::HybridClock;
 use memring_store::{NamespaceConfig, Store, StoreConfig};
 use parking_lot::Mutex;
 
@@ -58,7 +59,6 @@ pub use self::telemetry::{
     Counter, Counters, NamespaceReport, OWN_STATS, OwnStat, ProcessStats, Sampler, StatInputs, StatSource, Telemetry,
 };
 pub use self::wall_clock::WallClock;
-use crate::clock::HybridClock;
 
 /// The state that the workers and the control thread of one process share.
 pub struct Shared {

@@ -39,6 +39,7 @@ mod write;
 use std::sync::{Arc, LazyLock};
 
 use bytes::{Bytes, BytesMut};
+use memring_cluster::now::{Mono, Now};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
@@ -61,7 +62,6 @@ use self::runtime::loads::DiskLoads;
 use self::runtime::tally::CommandCounters;
 use self::runtime::timers::{Timer, Timers};
 use crate::effect::{Effect, Ticket};
-use crate::now::{Mono, Now};
 use crate::report::StatusFormatter;
 use crate::state::members::TopologyCache;
 use crate::state::{Counters, NamespaceReads, Shared, Topology, Transport};

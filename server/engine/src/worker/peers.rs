@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 
+use memring_cluster::now::Now;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::frame::{PeekedWrite, UpcomingWrite};
 use memring_protocol::key::KeyRef;
@@ -16,7 +17,6 @@ use super::write::leader::WriteOrigin;
 use super::write::pre_vote::answer_pre_vote;
 use super::{Worker, replica_requests};
 use crate::effect::{Effect, LinkId};
-use crate::now::Now;
 use crate::replica::plausible;
 use crate::report::stats;
 use crate::trace::{self, Tracer};

@@ -3,6 +3,7 @@
 //! `Refusal::Busy` is also the answer to a request that is unsupported or has implausible stamps.
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_messages::wire::Encoded;
 use memring_messages::{Message, PartialReplicate, ReadRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Entry};
@@ -17,7 +18,6 @@ use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
 use super::{Worker, topology_at};
 use crate::effect::{Effect, LinkId};
-use crate::now::Now;
 use crate::replica::compare::compare_versions;
 use crate::replica::plausible::is_plausible_replicate;
 use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_partial, accept_replicate};

@@ -1,13 +1,13 @@
 //! Lets tests change the topology at moments that only a race reaches in a running node.
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_messages::ReplicateRef;
 use memring_protocol::message::Acknowledgement;
 use memring_protocol::text::Command;
 
 use super::{CommandCounters, FastPath, Worker};
 use crate::effect::{Effect, Ticket};
-use crate::now::Now;
 use crate::replica::accept_replicate;
 use crate::state::Topology;
 

@@ -29,7 +29,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_engine::now::{Mono, Now};
+use memring_cluster::now::{Mono, Now};
 use memring_uring::{Ring, RingEvent};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};

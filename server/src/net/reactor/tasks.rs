@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use super::{LocalWaker, Task};
 

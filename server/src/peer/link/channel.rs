@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use memring_engine::now::{Mono, Now};
+use memring_cluster::now::{Mono, Now};
 use memring_messages::wire;
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{

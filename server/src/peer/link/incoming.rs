@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_engine::effect::LinkId;
-use memring_engine::now::Now;
 use memring_engine::state::{Admission, LinkPermit};
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply, Request};

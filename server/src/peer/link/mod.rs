@@ -43,8 +43,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use memring_cluster::now::Mono;
 use memring_engine::effect::LinkId;
-use memring_engine::now::Mono;
 use memring_engine::state::PeerAddresses;
 use memring_messages::Message;
 use memring_protocol::message::{Acknowledgement, RequestId};

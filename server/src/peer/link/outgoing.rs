@@ -8,8 +8,8 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 
 use bytes::BytesMut;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::effect::LinkId;
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::LinkPermit;
 use memring_messages::wire::BorrowedMessage;
 use memring_messages::{Features, Message};

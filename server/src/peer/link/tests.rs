@@ -11,9 +11,9 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use memring_cluster::now::{Mono, Now};
 use memring_config::Config;
 use memring_engine::effect::{Effect, LinkId, PartialSend};
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::BufferLimits;
 use memring_engine::state::PeerAddresses;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 use super::event::LinkError;
 use super::inbox::Inbox;

@@ -37,8 +37,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_config::DataDir;
-use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 pub use memring_engine::state::header::MAGIC;
 use memring_engine::state::saved::SavedCopies;

@@ -1,6 +1,6 @@
 //! Notices early that a snapshot will not be complete by its deadline, while a smaller one still can be.
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 /// The speed is judged once the time until the deadline, divided by this, has passed.
 const TRIAL_DIVISOR: u32 = 4;

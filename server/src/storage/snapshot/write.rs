@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::state::Shared;
 use memring_engine::state::header::SnapshotHeader;
 use memring_engine::state::saved::{SavedCopies, SectionWriter};

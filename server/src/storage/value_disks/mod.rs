@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_config::Config;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
-use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use memring_store::disk::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::{Condvar, Mutex};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 
 /// A read fails after this time, well before its request times out.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_engine::disk::DiskScan;
-use memring_engine::now::Mono;
 
 use super::{Disk, ValueDisks};
 use crate::runtime::clock::Clock;

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_engine::report;
 use memring_engine::state::Shared;
 use memring_protocol::text::put_uri_encoded;

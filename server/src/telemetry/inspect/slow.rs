@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::effect::Ticket;
-use memring_engine::now::{Mono, Now};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_engine::effect::{Effect, LinkId, Ticket};
-use memring_engine::now::Mono;
 use memring_engine::worker::Cause;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::frame::TraceContext;

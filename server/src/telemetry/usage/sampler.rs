@@ -8,8 +8,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::Mono;
 
 use super::sample::UsageSample;
 use super::window::UsageWindow;

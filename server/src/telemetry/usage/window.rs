@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::net::IpAddr;
 
-use memring_engine::now::Mono;
+use memring_cluster::now::Mono;
 use memring_store::space_saving::SpaceSaving;
 use parking_lot::Mutex;
 

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use memring_engine::cluster::departure::StopWait;
-use memring_engine::cluster::hints::HintDiskResult;
-use memring_engine::cluster::membership::JoinList;
+use memring_cluster::departure::StopWait;
+use memring_cluster::hints::HintDiskResult;
+use memring_cluster::membership::JoinList;
+use memring_cluster::now::{ClusterTime, Mono, Now};
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, FinishedJob, LinkId, PartialSend, RecoveryJob};
-use memring_engine::now::{ClusterTime, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
 use memring_engine::worker::Worker;

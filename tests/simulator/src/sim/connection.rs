@@ -8,8 +8,8 @@ use std::convert::Infallible;
 use std::slice;
 
 use bytes::{Bytes, BytesMut};
+use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::Now;
 use memring_engine::worker::{
     Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestSource, Worker, WorkerRequest,
     needs_large_block,

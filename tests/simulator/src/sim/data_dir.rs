@@ -1,7 +1,7 @@
 //! A node's snapshot in the simulator: the engine's own header and pages, kept in memory from one run to the next.
 
+use memring_cluster::now::Now;
 use memring_engine::control::Control;
-use memring_engine::now::Now;
 use memring_engine::state::Shared;
 use memring_engine::state::alone::{AloneStop, ItemLoader};
 use memring_engine::state::header::{HeaderError, SnapshotHeader};

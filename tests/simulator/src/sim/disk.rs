@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SegmentId, scan};
+use memring_cluster::hints::{HintDiskCall, HintDiskResult, SegmentId, scan};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

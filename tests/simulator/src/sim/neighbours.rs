@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use memring_engine::cluster::membership::{JoinKind, JoinList};
+use memring_cluster::membership::{JoinKind, JoinList};
 use memring_protocol::text::Response;
 use memring_protocol::version::Stamp;
 use rand::rngs::StdRng;

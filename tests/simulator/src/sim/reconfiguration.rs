@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use memring_engine::cluster::availability::Severity;
+use memring_cluster::availability::Severity;
 use memring_engine::state::Settings;
 use memring_protocol::level::Level;
 use rand::rngs::StdRng;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_engine::cluster::membership::{JoinKind, JoinList, MERGE_AFTER};
+use memring_cluster::membership::{JoinKind, JoinList, MERGE_AFTER};
 use memring_protocol::text::Response;
 use memring_protocol::version::Stamp;
 use rand::rngs::StdRng;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use memring_cluster::now::{Mono, Now};
 use memring_engine::disk::{self, DiskFile, DiskWriter};
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::Shared;
 use memring_protocol::entry::UnixMillis;
 use memring_store::disk::{DiskConfig, DiskRead, DiskTier, LoadOutcome};

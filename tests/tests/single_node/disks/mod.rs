@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_cluster::now::{Mono, Now};
 use memring_engine::disk::{self, DiskFile, DiskScan, DiskWriter};
-use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;
 use memring_protocol::key::Key;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_cluster::now::Now;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::now::Now;
 use memring_engine::state::TopologyPeer;
 use memring_engine::state::{ProcessStats, Settings, Shared, Topology};
 use memring_engine::worker::{RejectReason, Worker};

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use memring_engine::now::Now;
+use memring_cluster::now::Now;
 use memring_engine::report;
 use memring_protocol::entry::UnixMillis;
 use memring_server::node::context::ServerContext;

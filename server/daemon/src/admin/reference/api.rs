@@ -13,8 +13,8 @@ const TEMPLATE: &str = "server/daemon/src/admin/reference/admin-api.md.in";
 
 /// The files that define the structs.
 const SOURCES: [&str; 18] = [
-    "server/engine/src/cluster/availability/mod.rs",
-    "server/engine/src/cluster/membership/split.rs",
+    "server/cluster/src/availability/mod.rs",
+    "server/cluster/src/membership/split.rs",
     "server/engine/src/control/operator.rs",
     "server/engine/src/report/estimate.rs",
     "server/engine/src/report/explain/mod.rs",

@@ -11,8 +11,8 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use memring_cluster::hints::{SEGMENT_MAGIC, SegmentId};
 use memring_config::{Config, DataDir, SystemUser};
-use memring_engine::cluster::hints::{SEGMENT_MAGIC, SegmentId};
 use memring_engine::disk::FILE_MAGIC;
 use memring_server::storage::hint_disk;
 use memring_server::storage::snapshot::{self, with_suffix};

@@ -5,8 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
+use memring_cluster::now::Mono;
 use memring_config::TraceExport;
-use memring_engine::now::Mono;
 use memring_server::runtime::clock::Clock;
 use memring_server::runtime::rng::Rng;
 use memring_server::telemetry::spans::{Span, SpanCounts};

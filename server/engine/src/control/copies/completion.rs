@@ -1,17 +1,17 @@
 //! The end of recovery: a copy that enough sources have sent loses its unproven entries, and then counts in quorums.
 
 use litemap::LiteMap;
+use memring_cluster::now::Now;
+use memring_cluster::recovery::{RecoveredPartition, SourceStatus};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Version};
 use memring_store::ScanBudget;
 
 use super::LocalCopies;
-use crate::cluster::recovery::{RecoveredPartition, SourceStatus};
 use crate::control::calls::ControlCalls;
 use crate::control::peers::PeerMonitor;
 use crate::control::repair::AntiEntropy;
-use crate::now::Now;
 
 /// How many unverified values one tick drops: about a millisecond of work.
 const DROPPED_PER_TICK: usize = 20_000;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use memring_cluster::recovery::FetchStream;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchReply, Provenance};
 use memring_protocol::ring::Epoch;
 
-use crate::cluster::recovery::FetchStream;
 use crate::control::calls::PendingFetch;
 use crate::control::fetcher::PlannedDelta;
 use crate::effect::{Effect, RecoveryJob};

@@ -17,7 +17,7 @@
 //! 2. [`Recovery`] waits for so many sources that one of them has stored each acknowledged write. If too few are left
 //!    permanently, the partition is re-founded: what they hold becomes the truth, and writes may be lost.
 //! 3. That one source may have evicted the write, while another sends an older version. So [`completion`] keeps an
-//!    entry only if enough sources are its [`Vouchers`](crate::cluster::voucher::Vouchers). Then the copy is synced.
+//!    entry only if enough sources are its [`Vouchers`](memring_cluster::voucher::Vouchers). Then the copy is synced.
 //!
 //! [`refounding`] gets the sources' consent to continue without lost replicas. [`clearing`] removes the entries of dropped
 //! and emptied copies.
@@ -37,6 +37,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use litemap::LiteMap;
+use memring_cluster::now::Now;
+use memring_cluster::quorum::Slots;
+use memring_cluster::recovery::{Recovery, SourceStatus};
+use memring_cluster::voucher::{vouchers_needed, vouchers_to_copy};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::ring::Epoch;
@@ -49,11 +53,7 @@ use super::copy_log::CopyLog;
 use super::fetcher::Fetcher;
 use super::peers::{Isolation, PeerMonitor};
 use super::saved_copies::SavedCopyTracker;
-use crate::cluster::quorum::Slots;
-use crate::cluster::recovery::{Recovery, SourceStatus};
-use crate::cluster::voucher::{vouchers_needed, vouchers_to_copy};
 use crate::effect::{Effect, FinishedJob};
-use crate::now::Now;
 use crate::replica::job::{JobOutput, JobWork};
 use crate::replica::pages::PendingPages;
 use crate::state::saved::SavedCopies;
@@ -428,6 +428,7 @@ impl LocalCopies {
 
 #[cfg(test)]
 mod tests {
+    use memring_cluster::now::Mono;
     use memring_protocol::entry::{Body, Entry, UnixMillis};
     use memring_protocol::key::Key;
     use memring_protocol::message::{Provenance, Refusal};
@@ -436,7 +437,6 @@ mod tests {
 
     use super::*;
     use crate::control::Control;
-    use crate::now::Mono;
     use crate::replica::delta::Denial;
     use crate::state::Settings;
 

@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::runs::RunReports;
+use memring_cluster::saved_copies::SavedCopyError;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, Provenance};
 use memring_protocol::ring::NodeName;
 
 use super::LocalCopies;
-use crate::cluster::runs::RunReports;
-use crate::cluster::saved_copies::SavedCopyError;
 use crate::control::saved_copies::SavedCopyAction;
-use crate::now::{Mono, Now};
 use crate::state::persistence::StopRecord;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, LossCause};

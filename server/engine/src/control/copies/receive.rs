@@ -2,6 +2,8 @@
 //!
 //! A page leaves out what the request has stated, so it is read together with its [`PendingFetch`].
 
+use memring_cluster::now::Now;
+use memring_cluster::recovery::FetchStream;
 use memring_protocol::entry::Body;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_REPLY_BYTES;
@@ -11,10 +13,8 @@ use memring_protocol::witness::WitnessedValue;
 
 use super::LocalCopies;
 use super::jobs::{JobContext, ReceivedPage};
-use crate::cluster::recovery::FetchStream;
 use crate::control::calls::{ControlCalls, PendingFetch};
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::replica::delta;
 use crate::replica::job::{FetchedEntries, JobWork, RefusedEntries};
 

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::quorum::Slots;
 use memring_messages::{Features, Refounding, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::message::{ControlReply, Refusal};
@@ -17,11 +19,9 @@ use memring_protocol::version::Slot;
 
 use super::LocalCopies;
 use super::completion::{lost_in, status_in};
-use crate::cluster::quorum::Slots;
 use crate::control::calls::{CallKind, ControlCalls};
 use crate::control::peers::PeerMonitor;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 
 /// How often a source is asked. It has usually noticed the loss within a moment of this node.
 const REQUEST_EVERY: Duration = Duration::from_millis(100);

@@ -1,5 +1,6 @@
 //! The source's side of recovery: answers the fetches of replicas that recover their copies.
 
+use memring_cluster::now::Now;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{DeltaRequest, FetchReply, FetchRequest, Refusal};
 use memring_store::disk::{DiskRead, LoadOutcome};
@@ -9,7 +10,6 @@ use super::LocalCopies;
 use super::jobs::{AdmittedDelta, JobContext, ServedCopy};
 use crate::control::calls::ControlCalls;
 use crate::effect::Effect;
-use crate::now::Now;
 use crate::replica;
 use crate::replica::delta::Denial;
 use crate::replica::job::JobWork;

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::ping_schedule::FAST_PING_EVERY;
+use memring_cluster::recovery::SourceStatus;
 use memring_protocol::level::majority;
 use memring_protocol::version::Slot;
 
 use super::{PeerMonitor, ring_members};
-use crate::cluster::ping_schedule::FAST_PING_EVERY;
-use crate::cluster::recovery::SourceStatus;
-use crate::now::{Mono, Now};
 use crate::state::flush::FLUSH_SYNC_TTL;
 
 /// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.

@@ -16,6 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, compare_latencies};
+use memring_cluster::membership::MemberView;
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::ping_schedule::{PingCandidate, PingSchedule};
 use memring_messages::Request;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
@@ -28,11 +32,7 @@ use self::timeouts::MemberTimeouts;
 pub(super) use self::timeouts::own_timeouts;
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
-use crate::cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, compare_latencies};
-use crate::cluster::membership::MemberView;
-use crate::cluster::ping_schedule::{PingCandidate, PingSchedule};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
 use crate::state::{Shared, Topology};
 

@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_cluster::now::{Mono, Now};
 use memring_messages::{AbsenceTimeouts, Features, Request};
 use memring_protocol::ring::NodeName;
 
 use super::ring_members;
 use crate::control::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
 
 /// How often the members are asked whose process has not answered yet.

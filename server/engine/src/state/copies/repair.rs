@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use litemap::LiteMap;
+use memring_cluster::hints::Hints;
+use memring_cluster::repair::Agreements;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Slot, Stamp, Version};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::cluster::hints::Hints;
-use crate::cluster::repair::Agreements;
 use crate::state::settings::Settings;
 
 /// The memory limit of the repair queue: some 100,000 short keys. Later comparisons find again what did not fit.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
-use crate::now::Mono;
+use memring_cluster::now::Mono;
 
 /// Bits for the number of a slot, or of none.
 const SLOT_BITS: u32 = 16;

@@ -11,11 +11,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
-use crate::now::Mono;
 use crate::state::Topology;
 
 /// How long a member's flush state stays fresh, from when it was queried. A member in use is pinged twice as often.

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use memring_cluster::availability::Availability;
+use memring_cluster::ring::WaitReason;
 use memring_protocol::ring::{MemberStatus, RingMember};
 
 use super::cluster_state::ClusterState;
-use crate::cluster::availability::Availability;
-use crate::cluster::ring::WaitReason;
 use crate::state::{Layout, Shared, Topology};
 
 /// The `synced_permille` of a node whose copies are all complete.

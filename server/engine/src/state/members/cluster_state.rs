@@ -3,6 +3,11 @@
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use memring_cluster::availability::Availability;
+use memring_cluster::forecast::Forecast;
+use memring_cluster::membership::OtherRing;
+use memring_cluster::now::Mono;
+use memring_cluster::ring::WaitReason;
 use memring_messages::{ClientPorts, ListVersion};
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::NodeStatus;
@@ -10,11 +15,6 @@ use memring_protocol::ring::{Epoch, NodeName};
 use parking_lot::Mutex;
 
 use super::SharedMap;
-use crate::cluster::availability::Availability;
-use crate::cluster::forecast::Forecast;
-use crate::cluster::membership::OtherRing;
-use crate::cluster::ring::WaitReason;
-use crate::now::Mono;
 
 /// What this node knows about the cluster. Any thread may read it, and the control thread writes nearly all of it.
 #[derive(Default)]

@@ -7,7 +7,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::now::Mono;
+use memring_cluster::now::Mono;
 
 /// A process whose control thread has not run for this time may have lost its name. That takes three seconds of silence
 /// (`cluster::membership`).

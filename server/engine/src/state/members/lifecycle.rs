@@ -3,11 +3,11 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use memring_cluster::stop_time::StopTime;
 use memring_messages::SeenMembers;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::cluster::stop_time::StopTime;
 use crate::state::persistence::SavedCopies;
 
 /// What this process has from its last run, and how far it is with leaving or stopping.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
-use crate::cluster::health::{CONGESTION_REMEMBERED_FOR, Lag, LagLimits, QUEUED_US, Queue};
-use crate::now::Mono;
+use memring_cluster::health::{CONGESTION_REMEMBERED_FOR, Lag, LagLimits, QUEUED_US, Queue};
+use memring_cluster::now::Mono;
 
 /// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no CPU time.
 const STALLED_AFTER: Duration = Duration::from_millis(150);

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use litemap::LiteMap;
+use memring_cluster::health::{CONGESTION_REMEMBERED_FOR, HEARD_FOR, LatencySums, Verdict};
+use memring_cluster::links::LinkMap;
+use memring_cluster::now::Mono;
 use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
 use super::measurements::Measurements;
 use super::{SharedMap, Topology};
-use crate::cluster::health::{CONGESTION_REMEMBERED_FOR, HEARD_FOR, LatencySums, Verdict};
-use crate::cluster::links::LinkMap;
-use crate::now::Mono;
 
 /// A request without an answer counts as lost after this time. No operation waits longer.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);

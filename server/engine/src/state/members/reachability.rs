@@ -2,15 +2,15 @@
 //!
 //! Each of these tests implies the next: `is_usable`, `can_answer`, `may_query`.
 
+use memring_cluster::health::Verdict;
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::{Quorum, QuorumState};
 use memring_protocol::key::Partition;
 use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
 use super::peers::PeerHealth;
 use super::topology::Topology;
-use crate::cluster::health::Verdict;
-use crate::cluster::quorum::{Quorum, QuorumState};
-use crate::now::Mono;
 use crate::state::copies::LastWriter;
 
 impl PeerHealth {

@@ -10,7 +10,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, Placement, RingConfig, RingMember};
 use memring_protocol::version::Slot;
 
-use crate::cluster::quorum::Slots;
+use memring_cluster::quorum::Slots;
 
 /// A ring member that gossip knows.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -5,6 +5,8 @@
 //! where rings begin, and lowers the stamps that are later than the stop. A delayed flush would miss those.
 
 use bytes::Bytes;
+pub(crate) use memring_cluster::stop_time::StopTimeError;
+use memring_cluster::stop_time::{StopTime, new_ring_time};
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, UnixMillis, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::KeyRef;
@@ -16,8 +18,6 @@ use memring_store::{AccessState, ApplyOutcome, InheritedItem};
 
 use super::Persistence;
 use super::snapshot::{BadPage, DECODED_ITEMS_MAX, RestoreStats, take_item};
-pub(crate) use crate::cluster::stop_time::StopTimeError;
-use crate::cluster::stop_time::{StopTime, new_ring_time};
 use crate::state::{LossCause, Settings, Shared};
 
 /// What a file says about the stop of a ring's only member. Its times are the wall clock's.

@@ -11,13 +11,13 @@
 //!
 //! All numbers are little-endian.
 
+use memring_cluster::stop_time::StopTimeError;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::cluster_hash;
 use memring_protocol::version::Stamp;
 
 use super::alone::AloneStop;
-use crate::cluster::stop_time::StopTimeError;
 use crate::state::{LossCause, Settings};
 
 /// The first bytes of a snapshot.

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use parking_lot::Mutex;
 
-use crate::cluster::stop_time::StopTimeError;
+use memring_cluster::stop_time::StopTimeError;
 
 /// The rule by which saved items were lost. docs/restarts.md has a row for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -17,6 +17,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, BufMut, Bytes};
+use memring_cluster::ring::check_config;
 use memring_protocol::codec;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, WallOffset};
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
@@ -30,7 +31,6 @@ use super::Persistence;
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
 use super::stop_record::StopRecord;
-use crate::cluster::ring::check_config;
 use crate::state::{LossCause, Shared};
 
 // The tags of sections.

@@ -1,6 +1,7 @@
 //! What a member saves beside its entries at a graceful shutdown. Its fields are the format of a snapshot's first
 //! section.
 
+use memring_cluster::stop_time::StopTime;
 use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::{PARTITIONS, Partition};
@@ -11,7 +12,6 @@ use memring_protocol::version::Stamp;
 use serde::{Deserialize, Serialize};
 
 use super::stop_record::StopRecord;
-use crate::cluster::stop_time::StopTime;
 
 /// What a member knows of its copies when it stops.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -11,6 +11,7 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use memring_cluster::stop_time::StopTime;
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
@@ -20,7 +21,6 @@ use memring_protocol::version::{Ballot, Stamp, Version};
 use memring_store::{AccessState, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
 use super::Persistence;
-use crate::cluster::stop_time::StopTime;
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].

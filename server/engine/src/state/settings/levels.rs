@@ -6,6 +6,8 @@
 
 use std::sync::atomic::Ordering;
 
+use memring_cluster::mutation::is_unordered_at_one;
+use memring_cluster::read::staying_answers_needed;
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::message::Mutation;
@@ -14,8 +16,6 @@ use serde::Serialize;
 
 use super::live_levels::{Levels, LiveLevels};
 use super::startup::UnmetPolicy;
-use crate::cluster::mutation::is_unordered_at_one;
-use crate::cluster::read::staying_answers_needed;
 use crate::state::{Shared, Topology};
 
 /// The levels of a node, as `/api/cluster` shows them.

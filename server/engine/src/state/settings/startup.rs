@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use memring_cluster::health::LagLimits;
+use memring_cluster::prefix_retention::PREFIX_RETENTION;
 use memring_messages::ClientPorts;
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
@@ -12,8 +14,6 @@ use memring_store::{Eviction, StoreConfig};
 use super::buffers::BufferLimits;
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
-use crate::cluster::health::LagLimits;
-use crate::cluster::prefix_retention::PREFIX_RETENTION;
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,6 +4,8 @@
 //! A batch has what is waiting when its first command becomes ready, so no command waits for one to fill. It begins and
 //! ends with a write: a read that needs no leader must not share the deadline or the failure of one.
 
+use memring_cluster::batch::BATCHED_VALUE_BYTES_MAX;
+use memring_cluster::mutation::{is_removal, is_unordered_at_one, keeps_value};
 use memring_messages::{BATCH_MUTATIONS_MAX, Mutations, WriteSource};
 use memring_protocol::key::Key;
 use memring_protocol::level::{Level, majority};
@@ -12,8 +14,6 @@ use memring_protocol::message::{GetMutation, Mutation};
 use super::Commands;
 use super::deferred::{KeyOperation, Plan, Waiting};
 use super::parent::{Requester, WriteParent};
-use crate::cluster::batch::BATCHED_VALUE_BYTES_MAX;
-use crate::cluster::mutation::{is_removal, is_unordered_at_one, keeps_value};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;

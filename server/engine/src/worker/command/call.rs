@@ -1,5 +1,6 @@
 //! The state of a meta command in flight.
 
+use memring_cluster::now::Mono;
 use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
 use memring_protocol::message::GetMutation;
@@ -7,7 +8,6 @@ use memring_protocol::text::{EchoFlags, MetaRequest};
 use memring_store::MissReason;
 
 use crate::effect::Ticket;
-use crate::now::Mono;
 
 /// A meta command that waits for its result, with the flags that its response depends on.
 #[derive(Clone, Debug)]

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_cluster::quorum::Slots;
 use memring_messages::{Reply, Request};
 use memring_protocol::message::ControlRequest;
 use memring_protocol::text::{ErrorReply, Response};
@@ -13,7 +14,6 @@ use memring_protocol::version::Slot;
 
 use super::Commands;
 use super::members::{note_client_ports, reachable_others};
-use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::report::discovery::config_text;
 use crate::report::{MemberLoad, StatusView, cluster_view_for, stats};

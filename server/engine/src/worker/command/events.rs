@@ -1,5 +1,6 @@
 //! Emits the `watch` events for clients' writes.
 
+use memring_cluster::mutation::counts_as_cas;
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
@@ -7,7 +8,6 @@ use memring_protocol::text::WatchKinds;
 use memring_store::MissReason;
 
 use super::parent::{RejectReason, Requester, WriteParent};
-use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::worker::runtime::context::Context;

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_cluster::quorum::Slots;
 use memring_messages::{Features, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
@@ -23,7 +24,6 @@ use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 use super::Commands;
 use super::flush_support::SupportCheck;
 use super::members::reachable_others;
-use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::flush::FLUSH_SYNC_TTL;
 use crate::state::{Layout, Shared};

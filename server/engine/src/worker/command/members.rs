@@ -1,9 +1,9 @@
 //! Lists the members that a command for the whole cluster queries.
 
+use memring_cluster::quorum::Slots;
 use memring_messages::StatsReply;
 use memring_protocol::version::Slot;
 
-use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
 /// Returns the ring's members that are up and in reach, without this node.

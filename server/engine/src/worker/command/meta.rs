@@ -5,6 +5,7 @@
 //! An `mg` that leaves the item as it is can be an ordinary read. Any other is a mutation and runs at the key's leader.
 //! So exactly one client in the cluster wins the [lease](MetaCall::takes_lease).
 
+use memring_cluster::mutation::counts_as_cas;
 use memring_messages::WriteSource;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
@@ -22,7 +23,6 @@ use super::call::{MetaCall, MetaKind};
 use super::deferred::KeyOperation;
 use super::meta_answers::{debug_response, hit_response, involves_lease, mutation_response};
 use super::{Commands, Requester, step_of};
-use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
 use crate::worker::read::{KeyRead, KeyReads, READ_TIMEOUT, ReadHit, ReadUnmet, ReplyShape, is_observed};

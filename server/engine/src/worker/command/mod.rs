@@ -23,6 +23,7 @@ mod write_queue;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use memring_cluster::now::Mono;
 use memring_messages::Mutations;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
@@ -54,7 +55,6 @@ use super::runtime::watch::PriorState;
 use super::write::{EndedWrite, WriteResult, WriteTarget, Writes, deadline_after_wait};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
-use crate::now::Mono;
 use crate::report::{StatusFormatter, VERSION};
 use crate::state::Transport;
 

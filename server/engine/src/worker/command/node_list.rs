@@ -9,6 +9,8 @@
 
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::Slots;
 use memring_messages::{ListVersion, Reply, Request};
 use memring_protocol::key::Token;
 use memring_protocol::message::ControlRequest;
@@ -16,9 +18,7 @@ use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::members::{note_client_ports, reachable_others};
-use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
-use crate::now::Mono;
 use crate::report::discovery::{advertised_ring, config_text, lacks_ports, node_list};
 use crate::state::Transport;
 use crate::state::members::AdvertisedList;

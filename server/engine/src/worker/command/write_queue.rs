@@ -6,12 +6,12 @@
 
 use std::collections::VecDeque;
 
+use memring_cluster::now::Mono;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome};
 
 use crate::effect::Ticket;
-use crate::now::Mono;
 
 /// A plain set or delete.
 #[derive(Debug)]

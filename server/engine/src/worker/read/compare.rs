@@ -8,6 +8,7 @@
 //! differs, refuses or is slow. That holds up no other single get, and repeats no other key of a multi-get.
 
 use bytes::Bytes;
+use memring_cluster::now::Mono;
 use memring_messages::{Reply, Request};
 use memring_protocol::entry::Item;
 use memring_protocol::key::Key;
@@ -27,7 +28,6 @@ use super::rules::{REPLY_BYTES_MAX, count_answered_key};
 use super::values::{concatenated, fit_one_reply};
 use super::{Reads, ReplyShape};
 use crate::effect::{Effect, Ticket};
-use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

@@ -1,11 +1,11 @@
 //! Decides whether this node's copy can answer a read once other replicas confirm its version, reads that copy, and
 //! chooses those replicas.
 
+use memring_cluster::quorum::Slots;
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};
 use memring_store::{ItemLookup, ItemView};
 
-use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
 /// What a read of one key needs besides the local copy. A replica *confirms* a key by saying that it has the same

@@ -3,6 +3,9 @@
 //! For each key a [`ReadOp`] decides which replica to query next and what the answers mean. This file orders the
 //! candidates and runs the queries.
 
+use memring_cluster::now::{Mono, Now};
+use memring_cluster::quorum::Slots;
+use memring_cluster::read::{ReadOp, ReadStep, staying_answers_needed};
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -15,9 +18,6 @@ use super::ReplyShape;
 use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use super::rules::is_only_copy;
-use crate::cluster::quorum::Slots;
-use crate::cluster::read::{ReadOp, ReadStep, staying_answers_needed};
-use crate::now::{Mono, Now};
 use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
 use crate::state::{Counters, Shared, Topology};

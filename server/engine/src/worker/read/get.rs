@@ -25,7 +25,7 @@
 //!    - *Reason:* the keys share an operation and a buffer, and a replica confirms a hundred with one short message.
 //!    - *Falls back* to path 3 for each key whose local copy cannot be compared, whose value is large or not in memory,
 //!      or that is not confirmed in time.
-//! 3. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
+//! 3. **Key by key** ([`Reads::start`], `gather.rs`, `memring_cluster::read`).
 //!    - *Condition:* none. A long get whose values may be too large is split first (`worker/request/long_get.rs`).
 //!    - *Reason:* only this path fetches values from peers or disks, resolves differences, and reports to observers.
 //!    - *Falls back* to a read repair for a key whose replicas differ. If too few replicas answer, the key is unmet.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use memring_cluster::quorum::Slots;
 use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
@@ -13,7 +14,6 @@ use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, LocalCopy};
 use super::gather::KeyRead;
-use crate::cluster::quorum::Slots;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 

@@ -23,6 +23,7 @@ mod waits;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_messages::{Reply, WriteSource};
 use memring_protocol::entry::AccessInfo;
 use memring_protocol::key::Key;
@@ -50,7 +51,6 @@ use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::write::WriteTarget;
 use crate::effect::{Effect, Ticket};
-use crate::now::Mono;
 use crate::replica::{READ_REPLY_BYTES, ReadOptions, prefetch};
 use crate::state::UnmetPolicy;
 

@@ -9,10 +9,10 @@
 
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_protocol::message::StoreMode;
 use memring_protocol::text::{Access, Command, CommandKeys, Response, StoreVerb};
 
-use crate::now::Mono;
 use crate::state::Settings;
 
 /// How often the window is adjusted.

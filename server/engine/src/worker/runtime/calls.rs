@@ -10,6 +10,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_cluster::health::{LagLimits, WRITE_OVERHEAD_BYTES};
+use memring_cluster::now::Mono;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::message::{RequestId, WriteReply};
 use memring_protocol::version::Slot;
@@ -18,9 +20,7 @@ use smallvec::SmallVec;
 use super::context::Context;
 use super::purpose::{KeyReadId, Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
-use crate::cluster::health::{LagLimits, WRITE_OVERHEAD_BYTES};
 use crate::effect::Effect;
-use crate::now::Mono;
 use crate::state::members::{CALL_TIMEOUT, Measurements};
 
 /// A call that has waited this long is checked: its peer may be silent by now.

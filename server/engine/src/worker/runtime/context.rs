@@ -1,6 +1,7 @@
 //! The context in which a worker processes one input.
 
 use bytes::Bytes;
+use memring_cluster::now::{Mono, Now};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::Slot;
@@ -11,7 +12,6 @@ use super::loads::{DiskLoads, Waiter};
 use super::tally::CommandCounters;
 use super::timers::Timers;
 use crate::effect::Effect;
-use crate::now::{Mono, Now};
 use crate::state::{Counters, Shared, Topology};
 
 /// What operations use during one step of a worker: the time, the topology, the thread's counters, timers and calls,

@@ -1,9 +1,10 @@
 //! Tables of operations that last longer than one step. Each operation has an id and at most one timer.
 
+use memring_cluster::now::Mono;
+
 use super::context::Context;
 use super::slab::{Slab, SlabKey};
 use super::timers::Timer;
-use crate::now::Mono;
 
 /// The id of an operation. The next operation with the same slab index gets another id.
 pub(crate) type OpId = u64;

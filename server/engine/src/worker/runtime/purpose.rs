@@ -1,11 +1,11 @@
 //! Identifies the operation that waits for the reply to a call.
 
+use memring_cluster::now::Mono;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Slot, Version};
 use smallvec::SmallVec;
 
 use super::ops::OpId;
-use crate::now::Mono;
 use crate::state::{Counter, Counters};
 
 /// Why a peer was called.

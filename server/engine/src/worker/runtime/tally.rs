@@ -3,10 +3,10 @@
 //! The node that the client talks to counts a command. Only the leader that orders a write knows the size class of the
 //! old item, so it counts the hits by class.
 
+use memring_cluster::mutation::counts_as_cas;
 use memring_protocol::message::{ArithmeticStep, Mutation, MutationOutcome};
 use memring_store::item_size;
 
-use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
 
 /// Which counters the keys of a read raise.

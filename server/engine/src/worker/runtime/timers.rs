@@ -6,11 +6,11 @@
 
 use std::collections::VecDeque;
 
+use memring_cluster::now::Mono;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
 
 use super::ops::OpId;
-use crate::now::Mono;
 
 /// The owner of a timer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

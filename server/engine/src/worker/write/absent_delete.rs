@@ -3,12 +3,12 @@
 //! Any of them may still have what the first has evicted, and a later read would find it. This node comes first, and
 //! the others get the delete together. The client's answer waits for all, or its next set could be deleted.
 
+use memring_cluster::quorum::Slots;
 use memring_messages::{AttemptStamp, Request, WriteRequest};
 use memring_protocol::message::{MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::Slot;
 
 use super::operation::{WriteOp, is_unordered};
-use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
 

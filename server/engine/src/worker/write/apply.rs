@@ -3,6 +3,8 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
+use memring_cluster::batch::{Batch, BatchEffect, Step};
+use memring_cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation};
@@ -14,8 +16,6 @@ use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_pa
 use super::lineage_query::FetchedLineage;
 use super::outcome::Outcome;
 use super::retry::{Resolution, RetriedWrite};
-use crate::cluster::batch::{Batch, BatchEffect, Step};
-use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 

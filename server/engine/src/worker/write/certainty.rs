@@ -5,6 +5,8 @@
 //! lookup may prove no version. The key then counts as absent, and a write stores a tombstone so that the unproven copy
 //! cannot return. A key that no replica holds needs no tombstone.
 
+use memring_cluster::lookup::{LeaderCopy, QuorumLookup};
+use memring_cluster::quorum::Slots;
 use memring_messages::{Mutations, Parent};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
@@ -12,8 +14,6 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use memring_store::{CurrentEntry, HeldVersion};
 
-use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
-use crate::cluster::quorum::Slots;
 use crate::state::copies::{EndedChanges, Term};
 use crate::worker::runtime::context::Context;
 

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_messages::{Reply, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -15,7 +16,6 @@ use memring_protocol::message::Refusal;
 use memring_protocol::version::Slot;
 
 use super::leader::{Leader, WritePhase};
-use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

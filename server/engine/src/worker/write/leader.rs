@@ -22,6 +22,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use memring_cluster::mutation::is_unordered_at_one;
+use memring_cluster::now::Mono;
 use memring_messages::{Lineage, Message, Reply, WriteRequest};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
@@ -39,9 +41,7 @@ use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
 use super::unordered::{apply_unordered, is_last_resort};
-use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
-use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::WriteAttempt;

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use memring_cluster::lookup::QuorumLookup;
+use memring_cluster::quorum::{QuorumState, Slots};
 use memring_messages::{ReadKeys, ReadRequest, Reply, Request};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
@@ -13,8 +15,6 @@ use memring_store::buffer_pool::detach_from_reply;
 use super::certainty::LeaderLookup;
 use super::feed::is_logged_by_lookup;
 use super::leader::{Leader, LeaderWrite, WritePhase};
-use crate::cluster::lookup::QuorumLookup;
-use crate::cluster::quorum::{QuorumState, Slots};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

@@ -37,6 +37,8 @@ mod unordered;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::Slots;
 use memring_messages::{Lineage, Mutations, Reply, Request, Retry, WriteId};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -58,8 +60,6 @@ use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
-use crate::cluster::quorum::Slots;
-use crate::now::Mono;
 
 /// After this time the coordinator tries another replica if the leader is silent and the write may be repeated.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);

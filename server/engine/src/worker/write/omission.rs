@@ -5,6 +5,7 @@
 //! complete entry says so, and gets it.
 
 use bytes::Bytes;
+use memring_cluster::quorum::Slots;
 use memring_messages::WriteRequest;
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::message::{GetMutation, Mutation, MutationOutcome, StoreMode};
@@ -12,7 +13,6 @@ use memring_protocol::partial::{ADDED_BYTES_MAX, Omission};
 use memring_protocol::version::{Slot, Version};
 
 use super::outcome::Outcome;
-use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
 /// What the messages of one write leave out.

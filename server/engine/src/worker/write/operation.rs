@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use memring_cluster::mutation::{is_blind, is_retried, is_unordered_at_one};
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::Slots;
 use memring_messages::{Mutations, Retry, WriteId, WriteSource};
 use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
@@ -10,9 +13,6 @@ use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::short::ShortWrite;
-use crate::cluster::mutation::{is_blind, is_retried, is_unordered_at_one};
-use crate::cluster::quorum::Slots;
-use crate::now::Mono;
 use crate::worker::runtime::purpose::WriteAttempt;
 
 /// The lowest rate at which a busy machine copies a large value before any of it is transferred.

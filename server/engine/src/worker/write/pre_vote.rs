@@ -5,15 +5,15 @@
 //! changes neither the id nor the ballots of an attempt, so to the leader it is only a longer route. Each hop knows a
 //! ballot at least as high as the one before, so relays do not go round in circles.
 
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::Slots;
 use memring_messages::{Features, Message, PreVote, Reply, Request, WriteRequest};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use memring_protocol::version::Slot;
 
-use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, LinkId};
-use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

@@ -16,6 +16,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_cluster::hints::{Hint, Hints};
+use memring_cluster::now::Mono;
 use memring_messages::{Replicate, Reply, Request};
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::{Key, KeyDigest};
@@ -26,8 +28,6 @@ use parking_lot::MutexGuard;
 
 use super::leader::recent_lineage;
 use super::operation::WriteResult;
-use crate::cluster::hints::{Hint, Hints};
-use crate::now::Mono;
 use crate::state::Shared;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;

@@ -2,7 +2,7 @@
 //!
 //! The message carries the [`Ballot`] of the leader's term as its *fence*. A replica that knows a higher ballot answers
 //! `Fenced`, so a replaced leader cannot reach a quorum. For a replica that does not acknowledge, the leader keeps a
-//! [`Hint`](crate::cluster::hints::Hint).
+//! [`Hint`](memring_cluster::hints::Hint).
 //!
 //! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The ring is
 //! checked after the entry was stored. If it is unchanged, a replica that joins later will copy the entry. Otherwise
@@ -10,6 +10,8 @@
 
 use std::time::Duration;
 
+use memring_cluster::now::Mono;
+use memring_cluster::quorum::{Quorum, QuorumState, Slots};
 use memring_messages::{Lineage, Mutations, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Key, Partition};
@@ -26,9 +28,7 @@ use super::leader::{Leader, WritePhase, recent_lineage};
 use super::omission::{OmissionPlan, trim_results};
 use super::operation::may_retry;
 use super::outcome::Outcome;
-use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, PartialSend, Receivers};
-use crate::now::Mono;
 use crate::state::Topology;
 use crate::worker::runtime::calls::write_bytes;
 use crate::worker::runtime::context::Context;

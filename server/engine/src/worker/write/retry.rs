@@ -1,5 +1,9 @@
 //! Decides at the leader what a retry does, so that its write takes effect once: see "Retries" in docs/design.md.
 
+use memring_cluster::batch::Batch;
+use memring_cluster::lineage::{Ancestor, find_ancestor};
+use memring_cluster::mutation::{is_blind, mutate};
+use memring_cluster::repair::SETTLED_AFTER;
 use memring_messages::{LineageRecord, Mutations, Parent, Retry, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Item};
 use memring_protocol::message::{GetMutation, ItemResult, Mutation, MutationOutcome};
@@ -8,10 +12,6 @@ use memring_store::CurrentEntry;
 
 use super::lineage_query::FetchedLineage;
 use super::outcome::Outcome;
-use crate::cluster::batch::Batch;
-use crate::cluster::lineage::{Ancestor, find_ancestor};
-use crate::cluster::mutation::{is_blind, mutate};
-use crate::cluster::repair::SETTLED_AFTER;
 use crate::worker::runtime::context::Context;
 
 /// What the leader does with a retry.

@@ -8,6 +8,7 @@
 //! the write was sent: by a leader's lookup, or by recovery. Otherwise the coordinator retries with the version, and
 //! the leader completes the write without applying it again.
 
+use memring_cluster::mutation::is_blind;
 use memring_messages::{Lineage, ReplicateRef};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::Key;
@@ -16,7 +17,6 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::Version;
 
 use super::apply::entry_of_set;
-use crate::cluster::mutation::is_blind;
 use crate::replica::accept_replicate;
 use crate::state::feed::Record;
 use crate::worker::runtime::context::Context;

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use memring_cluster::quorum::{Quorum, QuorumState};
 use memring_messages::{Message, Reply, Request, WriteRequest};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -18,7 +19,6 @@ use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::leader::{Leader, WriteOrigin, WritePhase, other_leader};
 use super::pre_vote::{PendingPreVote, RELAY_LOST, heard_leader, may_have_leader, may_relay, send_relayed};
-use crate::cluster::quorum::{Quorum, QuorumState};
 use crate::effect::Effect;
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;

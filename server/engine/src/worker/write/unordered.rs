@@ -9,6 +9,7 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
+use memring_cluster::mutation::{KeyChange, is_blind, is_unordered_at_one, mutate, with_token};
 use memring_messages::{AttemptStamp, Lineage, Parent, Reply, WriteId, WriteRequest};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, WriteReply};
@@ -18,7 +19,6 @@ use memring_store::{CurrentEntry, UpdateOutcome};
 
 use super::apply::{ChangedEntry, KeyUpdate, build_update, next_stamp, value_bytes_max};
 use super::outcome::Outcome;
-use crate::cluster::mutation::{KeyChange, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::worker::read::is_only_copy;
 use crate::worker::runtime::context::Context;
 

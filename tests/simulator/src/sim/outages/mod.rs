@@ -17,7 +17,7 @@ mod quorum_clients;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_engine::cluster::membership::{JoinKind, JoinList};
+use memring_cluster::membership::{JoinKind, JoinList};
 use memring_engine::state::{Levels, Namespace, UnmetPolicy};
 use memring_messages::RELEASES;
 use memring_protocol::level::Level;

@@ -9,8 +9,8 @@ use memring_protocol::level::majority;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
 use super::{Presence, RingSnapshot};
-use crate::cluster::departure::needed_to_stop;
-use crate::cluster::links::LinkMap;
+use crate::departure::needed_to_stop;
+use crate::links::LinkMap;
 
 type BySlot<T> = [T; SLOTS_MAX as usize];
 

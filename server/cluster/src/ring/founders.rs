@@ -7,7 +7,7 @@ use memring_protocol::ring::{NodeName, Share};
 
 use crate::now::Mono;
 
-/// The first members of a ring. After a stop of the whole cluster, [`restart`](crate::cluster::restart) chooses them.
+/// The first members of a ring. After a stop of the whole cluster, [`restart`](crate::restart) chooses them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Founders {
     /// All nodes that are present.

@@ -47,7 +47,7 @@ impl HybridClock {
     }
 
     /// Forgets all stamps above `latest`. No entry or flush with such a stamp may be left, in this node or in its ring.
-    pub(crate) fn rewind_to(&self, latest: Stamp) {
+    pub fn rewind_to(&self, latest: Stamp) {
         self.latest.fetch_min(latest.0, Ordering::Relaxed);
     }
 

@@ -25,7 +25,7 @@ use super::agreement::JoinRequest;
 use super::bootstrap::RingSearch;
 use super::proposal::Proposal;
 use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor, zones};
-use crate::cluster::loading::LoadingNodes;
+use crate::loading::LoadingNodes;
 use crate::now::Mono;
 
 /// How long to wait before resending a new config to the members that have not acknowledged it.

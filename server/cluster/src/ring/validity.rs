@@ -3,7 +3,7 @@
 use memring_protocol::ring::{MemberStatus, RingConfig, RingConfigError};
 use memring_protocol::ring_message::{RingMessage, VoteStep};
 
-use crate::cluster::quorum::REPLICAS_MAX;
+use crate::quorum::REPLICAS_MAX;
 
 /// Why a node cannot work with a config. No correct node makes such a config.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -514,7 +514,7 @@ mod tests {
     use memring_protocol::version::Stamp;
 
     use super::*;
-    use crate::cluster::voucher::SourceCopy;
+    use crate::voucher::SourceCopy;
 
     impl Recovery {
         fn take_recovered(

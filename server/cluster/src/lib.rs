@@ -1,8 +1,8 @@
 //! The cluster's decisions: quorums, reads, mutations, membership, the ring, recovery, repair and hints.
 //!
-//! Everything here is a pure state machine or value: it takes the time and an event, and returns a decision. This layer
-//! must not know the store, the wire format, or the code that carries its decisions out. `docs/design.md` explains how
-//! the parts fit together.
+//! Everything here is a pure state machine or value: it takes the time and an event, and returns a decision. This crate
+//! must not know stored items, the wire format, or the engine, which carries its decisions out. `docs/design.md`
+//! explains how the parts fit together.
 //!
 //! | question | modules |
 //! |---|---|
@@ -12,10 +12,15 @@
 //! | Who should lead a partition? | [`leadership`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
-//! | What time is it, and when may a flush be forgotten? | [`clocks`], [`stop_time`], [`prefix_retention`] |
+//! | What time is it, and when may a flush be forgotten? | [`now`], [`clocks`], [`stop_time`], [`prefix_retention`] |
+//! | Which of two writes is later? | [`clock`] |
+//!
+//! A *replica* is a node that the ring chooses to hold a copy of a partition. The *leader* is the replica that orders
+//! the partition's writes.
 
 pub mod availability;
 pub mod batch;
+pub mod clock;
 pub mod clocks;
 pub mod departure;
 pub mod forecast;
@@ -28,6 +33,7 @@ mod loading;
 pub mod lookup;
 pub mod membership;
 pub mod mutation;
+pub mod now;
 pub mod ping_schedule;
 pub mod prefix_retention;
 pub mod quorum;

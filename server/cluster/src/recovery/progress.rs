@@ -9,10 +9,10 @@ use smallvec::SmallVec;
 
 use super::last_entries::LastEntries;
 use super::stream::FetchStream;
-use crate::cluster::quorum::Slots;
-use crate::cluster::saved_copies::SavedCopyQuorum;
-use crate::cluster::voucher::{SourceCopy, Vouchers};
 use crate::now::Mono;
+use crate::quorum::Slots;
+use crate::saved_copies::SavedCopyQuorum;
+use crate::voucher::{SourceCopy, Vouchers};
 
 /// How much of a partition a source has sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@ use memring_protocol::gossip::{
 };
 
 use super::{address, id, name};
-use crate::cluster::membership::{Membership, MembershipConfig, MembershipEffect};
+use crate::membership::{Membership, MembershipConfig, MembershipEffect};
 use crate::now::Mono;
 
 /// The body of a ping from node 1, with so many updates and rumours.
