@@ -602,9 +602,9 @@ mutant multi_get_trusts_a_refusal sim server/engine/src/worker/read/compare.rs \
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum server/engine/src/worker/mod.rs \
   'start_long_get(ctx, ticket, keys, *with_cas);' \
   'start_long_get(ctx, ticket, keys, false);'
-mutant declined_batch_is_dropped entry_points/a_long_get_of_large server/engine/src/worker/request/long_get.rs \
-  'return Ok(false);' \
-  'let _ = ();'
+mutant declined_part_is_dropped entry_points/a_long_get_of_large server/engine/src/worker/request/long_get.rs \
+  'self.part_keys = limit.reduced_part_keys(self.part_keys),' \
+  'self.consume(part),'
 mutant large_value_is_cut sim server/engine/src/worker/runtime/context.rs \
   'Some(frame) => frame.slice_ref(value),' \
   'Some(frame) => frame.slice_ref(&value[..value.len() - 1]),'

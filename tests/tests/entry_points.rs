@@ -115,7 +115,7 @@ fn all_forms_of_a_get_agree_at_quorum() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     assert_forms_agree(&mut cluster, "");
 
-    assert_reached(&cluster, &["on_long_get", "long get in batches"]);
+    assert_reached(&cluster, &["on_long_get", "long get in parts"]);
     assert!(cluster.comparisons() > 0 && cluster.read_messages() > 0);
 }
 
@@ -124,7 +124,7 @@ fn all_forms_of_a_get_agree_at_level_one() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     assert_forms_agree(&mut cluster, "fast:");
 
-    assert_reached(&cluster, &["answer_batch, get", "answer_binary, get", "long get in batches"]);
+    assert_reached(&cluster, &["answer_locally, get", "answer_binary, get", "long get in parts"]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn all_forms_of_a_get_agree_with_a_single_copy() {
     let mut cluster = Cluster::started(ClusterOptions { replicas: 1, ..ClusterOptions::ring_of(2) }, 1);
     assert_forms_agree(&mut cluster, "");
 
-    assert_reached(&cluster, &["answer_batch, get", "answer_binary, get", "answer_batch, set"]);
+    assert_reached(&cluster, &["answer_locally, get", "answer_binary, get", "answer_locally, set"]);
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_long_get_of_values_on_other_nodes_takes_one_message_to_each() {
 
     assert!(matches!(answer, Some(Response::Values { values, .. }) if values.len() == 100));
     assert_eq!(cluster.read_messages() - before, 2);
-    assert!(!cluster.entry_points().contains_key("long get in batches"));
+    assert!(!cluster.entry_points().contains_key("long get in parts"));
 }
 
 #[test]
@@ -207,7 +207,7 @@ fn a_worker_that_is_preempted_while_a_replica_joins_stores_nothing_alone() {
     let set = |key| Command::Store { verb: StoreVerb::Set, key, flags: 0, exptime: 0, value: b"x", quiet: false };
     let sets = [set(b"before".as_slice()), set(b"after")];
     let now = cluster.node_now(0);
-    let answered = worker.answer_batch(now, &sets, None, OUTPUT_BYTES_MAX, &mut BytesMut::new(), |_, _| {
+    let answered = worker.answer_locally(now, &sets, None, OUTPUT_BYTES_MAX, &mut BytesMut::new(), |_, _| {
         if !cluster.is_running(1) {
             cluster.start(1);
             cluster.await_healthy(&[0, 1], seconds(60));

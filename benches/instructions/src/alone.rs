@@ -110,7 +110,7 @@ impl LoneNode {
         }
         self.out.clear();
         let answered =
-            self.node.answer_batch(moment(60_000_000), &commands, None, REPLY_BYTES_MAX, &mut self.out, |_, _| {});
+            self.node.answer_locally(moment(60_000_000), &commands, None, REPLY_BYTES_MAX, &mut self.out, |_, _| {});
         assert!(answered == commands.len() && rest.is_empty(), "the node answers alone");
         black_box(&self.out);
     }

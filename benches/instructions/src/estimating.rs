@@ -49,7 +49,7 @@ pub(crate) fn run(case: &str, times: usize) -> bool {
             panic!("a whole command")
         };
         out.clear();
-        assert_eq!(worker.answer_batch(moment(us), &[command], None, usize::MAX, &mut out, |_, _| {}), 1);
+        assert_eq!(worker.answer_locally(moment(us), &[command], None, usize::MAX, &mut out, |_, _| {}), 1);
         us += REQUEST_US;
         if us.is_multiple_of(50_000) {
             control.on_timer(moment(us), &mut Vec::new());

@@ -2,7 +2,7 @@
 //!
 //! The `advance_*` functions return why the connection cannot continue (a `Stall`), or `None` if it can. A finished
 //! command yields `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after
-//! them. Most clients never need the special cases: a *long get* has so many keys that it runs in batches, a *block* is
+//! them. Most clients never need the special cases: a *long get* has so many keys that it runs in parts, a *block* is
 //! a large value that is received into its own buffer, and a *guard* checks a restricted client's rights.
 
 use memring_cluster::now::Now;
@@ -17,14 +17,14 @@ use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 
 /// Pipelined commands that are parsed and answered together.
-type Batch<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
+type Group<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
 
 impl Connection {
     /// Runs commands from the front of the input until one stalls or the connection changes its mode.
     pub(super) fn advance_commands(&mut self, now: Now, input: &mut Input) -> Option<Stall> {
-        let is_batching = !input.bytes().is_empty();
-        if is_batching {
-            self.thread.start_batch();
+        let holds_queries = !input.bytes().is_empty();
+        if holds_queries {
+            self.thread.hold_queries();
         }
         let stalled = loop {
             let stalled = if input.has_block() {
@@ -50,8 +50,8 @@ impl Connection {
                 self.answer_pipelined(now, input);
             }
         };
-        if is_batching {
-            self.thread.flush_batch(now);
+        if holds_queries {
+            self.thread.release_queries_unless_busy(now);
         }
         stalled
     }
@@ -62,7 +62,7 @@ impl Connection {
         if input.bytes().len() < self.bytes_needed || !self.thread.has_fast_path() || self.turn.is_reset() {
             return;
         }
-        if let Some((end, is_meta_noop)) = self.answer_batch(now, input.bytes()) {
+        if let Some((end, is_meta_noop)) = self.answer_leading(now, input.bytes()) {
             input.consume(end, 0);
             self.finish_command(now, is_meta_noop);
         }
@@ -70,8 +70,8 @@ impl Connection {
 
     /// Returns the input offset after the last answered command and whether that was an `mn`, or `None` if none was
     /// answered.
-    fn answer_batch(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
-        let (mut commands, mut ends) = (Batch::<Command<'_>>::new(), Batch::<usize>::new());
+    fn answer_leading(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
+        let (mut commands, mut ends) = (Group::<Command<'_>>::new(), Group::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
             && let ParseStep::Command { consumed, command } = parse_core(&bytes[end..], &self.thread.handler.limits)
@@ -127,10 +127,10 @@ impl Connection {
             ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
                 if self.is_long(keys) =>
             {
-                match self.start_or_batch_size(now, command, keys.count()) {
+                match self.start_or_part_size(now, command, keys.count()) {
                     Ok(None) => Ok((consumed, 0)), // It has started as one request.
-                    Ok(Some(batch_keys)) => {
-                        self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, batch_keys)));
+                    Ok(Some(part_keys)) => {
+                        self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, part_keys)));
                         return self.finish_command(now, false);
                     }
                     Err(stall) => Err(stall),
@@ -138,8 +138,8 @@ impl Connection {
             }
             // Two words, the command's name and the exptime, precede the keys.
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
-                let batch_keys = self.thread.handler.get_limit.keys_max();
-                self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, batch_keys)));
+                let part_keys = self.thread.handler.get_limit.keys_max();
+                self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, part_keys)));
                 return self.finish_command(now, false);
             }
             ParseStep::Command { consumed, command } => {
@@ -195,7 +195,7 @@ impl Connection {
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {
         if error == ErrorReply::BadDataChunk {
             // memcached counts a value of the wrong length as a set, so the worker must hear of it.
-            self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk(), |_| {});
+            self.thread.call_at(now, |worker, _, _| worker.on_bad_chunk());
         }
         if !quiet {
             self.mailbox.replies.borrow_mut().reject(error);

@@ -1,6 +1,6 @@
 //! Runs a get with too many keys for one request as shorter gets. `replies` joins their replies again.
 //!
-//! The reply to a get line of 8 MiB can be a million times as long as the line. So a batch starts only when the client
+//! The reply to a get line of 8 MiB can be a million times as long as the line. So a part starts only when the client
 //! has read enough of the earlier replies. A *time slice* is one run of the connection by the thread's reactor.
 //!
 //! A very long line is also parsed piece by piece, before its end has arrived. Parsing all its keys at once, or freeing
@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use memring_cluster::now::Now;
-use memring_engine::worker::LongGet;
+use memring_engine::worker::{GetLimit, LongGet, RequestOutcome, WorkerRequest};
 use memring_protocol::text::{Command, ErrorReply, Keys, LineScanner, ParseStep, parse_core};
 
 use super::clients::GET_LINE_BYTES_MAX;
@@ -50,13 +50,13 @@ impl Connection {
         self.thread.handler.get_limit.is_long(keys)
     }
 
-    /// Runs a long get for one time slice. The peer requests of its batches are sent together.
+    /// Runs a long get for one time slice. The peer requests of its parts are sent together.
     pub(super) fn advance_long_gets(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
-        self.thread.start_batch();
+        self.thread.hold_queries();
         let mut keys = 0;
         let stalled = loop {
             match self.advance_long_get(now, &mut long_get) {
-                Ok(ReplyPart::Some) => keys += long_get.batch_keys(),
+                Ok(ReplyPart::Some) => keys += long_get.part_keys(),
                 Ok(_) => break None,
                 Err(stall) => break Some(stall),
             }
@@ -70,31 +70,33 @@ impl Connection {
         if stalled.is_some() {
             self.long_get = Some(long_get);
         }
-        self.thread.flush_batch(now);
+        self.thread.release_queries_unless_busy(now);
         stalled
     }
 
-    /// Starts the next batch of a long get, and returns which part of the get it is.
+    /// Starts the next part of a long get, and returns whether more follow.
     fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
         let clients = &self.thread.handler;
         loop {
-            let (batch, mut prefixed) = (long_get.next_batch(), Vec::new());
-            let ParseStep::Command { command, .. } = self.prefix_keys(batch.step(&clients.limits), &mut prefixed)
-            else {
+            let (next, mut prefixed) = (long_get.next_part(), Vec::new());
+            let ParseStep::Command { command, .. } = self.prefix_keys(next.step(&clients.limits), &mut prefixed) else {
                 // Unreachable: the keys come from a line that has been parsed.
                 self.closing.begin();
                 return Ok(ReplyPart::Last);
             };
 
-            let part = if batch.is_last() { ReplyPart::Last } else { ReplyPart::Some };
-            if long_get.submit_batch(&mut self.submission(now, part), clients.get_limit, &batch, &command)? {
+            let part = if next.is_last() { ReplyPart::Last } else { ReplyPart::Some };
+            let outcome = self.submit(now, part, &long_get.request(clients.get_limit, &command))?;
+
+            long_get.on_submitted(clients.get_limit, &next, outcome);
+            if outcome != RequestOutcome::Declined {
                 return Ok(part);
             }
         }
     }
 
-    /// Tries to start a long get with all its keys. If they are too many, returns the batch size to split it into.
-    pub(super) fn start_or_batch_size(
+    /// Tries to start a long get with all its keys. If they are too many, returns the size of its parts.
+    pub(super) fn start_or_part_size(
         &self,
         now: Now,
         command: &Command<'_>,
@@ -104,8 +106,9 @@ impl Connection {
             return Ok(None);
         }
 
-        let mut submission = self.submission(now, ReplyPart::Whole);
-        self.thread.handler.get_limit.start_or_batch_size(&mut submission, command, keys)
+        let has_started = GetLimit::may_start_whole(keys)
+            && self.submit(now, ReplyPart::Whole, &WorkerRequest::LongGet(command))? != RequestOutcome::Declined;
+        Ok((!has_started).then(|| self.thread.handler.get_limit.first_part_keys(keys)))
     }
 
     /// Switches to parsing in pieces if the input holds a long enough part of a get line. Returns whether it did.

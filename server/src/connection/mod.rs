@@ -7,7 +7,7 @@
 //! connection stops reading. This layer must not know what commands do.
 //!
 //! The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
-//! storage command's line. A *long get* has so many keys that it runs in batches.
+//! storage command's line. A *long get* has so many keys that it runs in parts.
 //!
 //! ```text
 //! socket ─> input ─> parse ─> footprint: may it start? ─> worker
@@ -423,7 +423,7 @@ impl Connection {
     /// are sent in one write.
     #[inline(never)]
     fn advance_records(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
-        let mut is_batching = false;
+        let mut holds_queries = false;
         let mut read = Ok(());
         while stall == Stall::Input && read.is_ok() {
             self.mailbox.replies.borrow_mut().end_record();
@@ -431,13 +431,13 @@ impl Connection {
             if self.closing.has_begun() || input.has_block() || !self.socket.has_decrypted() {
                 break;
             }
-            self.thread.start_batch();
-            is_batching = true;
+            self.thread.hold_queries();
+            holds_queries = true;
             read = self.read(input);
             stall = self.advance(now, input);
         }
-        if is_batching {
-            self.thread.flush_batch(now);
+        if holds_queries {
+            self.thread.release_queries_unless_busy(now);
         }
         read.map(|()| stall)
     }

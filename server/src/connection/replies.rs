@@ -4,7 +4,7 @@
 //! two parts of it. A very large one is *pinned*: since it stays in memory until the client has read it, it needs a
 //! permit from a budget that all connections share.
 //!
-//! A *long get* has so many keys that it runs as several batches, whose replies are joined into one here. *Unsent*
+//! A *long get* has so many keys that it runs as several parts, whose replies are joined into one here. *Unsent*
 //! bytes are encoded and wait for the socket. Responses that are not encoded yet wait in the `pipeline`, which numbers
 //! the requests and releases their responses in that order.
 
@@ -32,7 +32,7 @@ use crate::limits::large_values::{
 use crate::net::listener::KeyPrefix;
 use crate::net::pieces::Pieces;
 
-/// The terminator of a get's reply. It is removed from all batches of a long get but the last.
+/// The terminator of a get's reply. It is removed from all parts of a long get but the last.
 const END: &[u8] = b"END\r\n";
 
 /// The most pieces in one vectored write: a time slice of the shortest values that are not copied, with their lines.
@@ -56,8 +56,8 @@ pub(super) struct Replies {
     permits: Vec<(u64, ReceivePermit)>,
     /// The amount of pending reply bytes at which no more requests are started.
     output_limit: usize,
-    /// A batch of a long get has failed. Its error is the entire reply, and the later batches are dropped.
-    drops_batches: bool,
+    /// A part of a long get has failed. Its error is the entire reply, and the later parts are dropped.
+    drops_parts: bool,
     /// Whether replies may be written directly into the output: no batch is being dropped, and no key prefix is
     /// stripped.
     is_direct: bool,
@@ -79,7 +79,7 @@ impl Replies {
             large,
             permits: Vec::new(),
             output_limit: OUTPUT_BYTES_MAX,
-            drops_batches: false,
+            drops_parts: false,
             is_direct: true,
             filter: None,
             binary: None,
@@ -113,12 +113,12 @@ impl Replies {
     /// keys.
     pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
         self.filter = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
-        self.set_drops_batches(self.drops_batches);
+        self.set_drops_parts(self.drops_parts);
     }
 
-    fn set_drops_batches(&mut self, drops_batches: bool) {
-        self.drops_batches = drops_batches;
-        self.is_direct = !drops_batches && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
+    fn set_drops_parts(&mut self, drops_parts: bool) {
+        self.drops_parts = drops_parts;
+        self.is_direct = !drops_parts && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
     }
 
     /// Sets the quotas that pay for the replies from the next request on.
@@ -192,7 +192,7 @@ impl Replies {
         answered
     }
 
-    /// Like [`Replies::write_direct`] for one request, which may be a batch of a long get. Returns whether it was
+    /// Like [`Replies::write_direct`] for one request, which may be a part of a long get. Returns whether it was
     /// answered.
     pub(super) fn write_direct_one(&mut self, part: ReplyPart, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
         let before = self.output.len();
@@ -302,15 +302,15 @@ impl Replies {
         }
     }
 
-    /// Encodes one response as `part` says: not at all, as a whole reply, or as one batch of a long get.
+    /// Encodes one response as `part` says: not at all, as a whole reply, or as one part of a long get.
     fn encode_part(&mut self, part: ReplyPart, response: &Response) {
         let request = self.binary.as_mut().and_then(|requests| requests.take());
         if part == ReplyPart::Quiet {
             return;
         }
-        let is_dropped = self.drops_batches;
+        let is_dropped = self.drops_parts;
         if part == ReplyPart::Last {
-            self.set_drops_batches(false);
+            self.set_drops_parts(false);
         }
         if is_dropped {
             return;
@@ -320,12 +320,12 @@ impl Replies {
         } else if !self.put_pinned(part, request.as_ref(), response) {
             return;
         }
-        // More batches of this long get follow. They continue a list of values, and are dropped after an error.
+        // More parts of this long get follow. They continue a list of values, and are dropped after an error.
         if part == ReplyPart::Some {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
             } else {
-                self.set_drops_batches(true);
+                self.set_drops_parts(true);
             }
         }
     }
@@ -563,7 +563,7 @@ mod tests {
         for (sequence, (_, response)) in requests.into_iter().enumerate().rev() {
             assert!(replies.answer(sequence as u64, response).is_some());
         }
-        assert!(replies.is_idle() && !replies.drops_batches);
+        assert!(replies.is_idle() && !replies.drops_parts);
         assert_eq!(replies.output().escape_ascii().to_string(), expected.escape_default().to_string());
     }
 

@@ -3,20 +3,17 @@
 //! There are two paths. `answer_locally` lets the worker write the reply straight from this node's store, which works
 //! only if no other node is needed. Otherwise `start_operation` starts an operation whose response may come later. A
 //! `Ticket`, the connection's id and the request's sequence number, matches that response to its request. A `ReplyPart`
-//! says whether the request is a whole command or one batch of a long get, and whether its reply is sent.
+//! says whether the request is a whole command or one part of a long get, and whether its reply is sent.
 //!
 //! On both paths a few requests are *observed*: the tracer follows them, or they are sampled for the usage statistics.
 //! The others only decrement the sampler's countdown (`pass`), so all code for observing is marked cold.
 
-use std::cell::Cell;
 use std::slice;
 
 use bytes::BytesMut;
 use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
-use memring_engine::worker::{
-    AnswerStatus, FastAnswer, Footprint, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest,
-};
+use memring_engine::worker::{AnswerStatus, FastAnswer, Footprint, OUTPUT_BYTES_MAX, RequestOutcome, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
@@ -28,64 +25,78 @@ use super::{Connection, SLICE_OUTPUT_BYTES, Stall};
 use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 use crate::telemetry::usage::UsageSample;
 
-/// A connection that is submitting a request, for which the engine chooses the path.
-pub(super) struct Submission<'a> {
-    connection: &'a Connection,
-    now: Now,
-    part: ReplyPart,
-}
-
-impl RequestSource for Submission<'_> {
-    type Stall = Stall;
-
-    fn is_binary(&self) -> bool {
-        self.connection.is_binary()
+impl Connection {
+    /// Like [`Self::submit`], for a request that is no long get, and so is never declined.
+    pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
+        let outcome = self.submit(now, part, request)?;
+        debug_assert_ne!(outcome, RequestOutcome::Declined);
+        Ok(())
     }
 
-    fn try_fast_path(&mut self, command: &Command<'_>) -> bool {
-        let replies = &self.connection.mailbox.replies;
+    /// Passes a request to the worker, or stalls if an earlier request must be answered first.
+    #[inline(always)]
+    pub(super) fn submit(
+        &self,
+        now: Now,
+        part: ReplyPart,
+        request: &WorkerRequest<'_>,
+    ) -> Result<RequestOutcome, Stall> {
+        if let Some(command) = request.fast_path_command()
+            && !self.is_binary()
+            && self.try_fast_path(now, part, command)
+        {
+            return Ok(RequestOutcome::Answered);
+        }
+
+        self.submit_operation(now, part, request)
+    }
+
+    /// Returns whether the command was answered. It is not while an earlier reply is pending.
+    fn try_fast_path(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> bool {
+        let replies = &self.mailbox.replies;
         let allowance = replies.borrow().output_limit();
-        let commands = slice::from_ref(command);
-        let answer = |out: &mut _| self.connection.answer_locally(self.now, commands, None, allowance, out);
-        replies.borrow_mut().write_direct_one(self.part, answer)
+        let answer = |out: &mut _| self.answer_locally(now, slice::from_ref(command), None, allowance, out);
+
+        replies.borrow_mut().write_direct_one(part, answer)
     }
 
-    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
+    /// Starts a request as an operation if its reply will fit, or queues it behind earlier ones for its key.
+    fn submit_operation(
+        &self,
+        now: Now,
+        part: ReplyPart,
+        request: &WorkerRequest<'_>,
+    ) -> Result<RequestOutcome, Stall> {
         if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
-            let context = self.connection.context();
+            let context = self.context();
             context.resources.publish_stats(&context.shared);
         }
 
         if let WorkerRequest::LongGet(Command::Get { keys, .. }) = request
-            && self.connection.thread.handler.admission.window.borrow().expected_bytes(keys.count()) > OUTPUT_BYTES_MAX
+            && self.thread.handler.admission.window.borrow().expected_bytes(keys.count()) > OUTPUT_BYTES_MAX
         {
-            return Ok(false);
+            return Ok(RequestOutcome::Declined);
         }
 
-        if self.connection.mailbox.replies.borrow().output_limit() < SLICE_OUTPUT_BYTES
-            && !self.connection.fits_output(request)?
-        {
-            return Ok(false);
+        if self.mailbox.replies.borrow().output_limit() < SLICE_OUTPUT_BYTES && !self.fits_output(request)? {
+            return Ok(RequestOutcome::Declined);
         }
 
-        self.connection.start_operation(self.now, self.part, request)
-    }
-}
+        // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
+        // in flight it is computed only if needed, since many requests are answered at once.
+        let replies = self.mailbox.replies.borrow();
+        let footprint = if replies.is_idle() { None } else { Some(replies.footprint_of(request)) };
+        let must_wait = footprint.as_ref().is_some_and(|footprint| !replies.may_start(footprint, request.command()));
+        drop(replies);
 
-impl Connection {
-    /// Passes a request to the worker, or stalls if an earlier request must be answered first.
-    pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
-        let is_accepted = request.submit(&mut self.submission(now, part))?;
-        debug_assert!(is_accepted, "only a long get can be declined");
-        Ok(())
-    }
-
-    pub(super) fn submission(&self, now: Now, part: ReplyPart) -> Submission<'_> {
-        Submission { connection: self, now, part }
+        match footprint {
+            Some(footprint) if must_wait => self.queue(now, part, request, footprint),
+            _ => self.start_operation(now, part, request, footprint),
+        }
     }
 
     /// Counts the replies that are still to come against the output limit, while the clients' unread replies fill their
-    /// memory. Stalls if those in flight reach it, and returns false for a long get that must run in smaller batches.
+    /// memory. Stalls if those in flight reach it, and returns false for a long get that must run in smaller parts.
     #[cold]
     fn fits_output(&self, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
         let window = self.thread.handler.admission.window.borrow();
@@ -99,68 +110,55 @@ impl Connection {
         }
     }
 
-    /// Starts a request as an operation of the worker, and returns whether the worker accepted it. Stalls if an earlier
-    /// request must be answered first, or too many are in flight.
-    fn start_operation(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
-        let command = request.command();
-        let replies = self.mailbox.replies.borrow();
-        let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
-        // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
-        // in flight it is computed only if needed, since most requests are answered before `call_at` returns.
-        let early_footprint = if replies.is_idle() { None } else { Some(replies.footprint_of(request)) };
-        if let Some(footprint) = &early_footprint
-            && !matches!(request, WorkerRequest::Queued { .. })
-            && !replies.may_start(footprint, command)
-        {
-            drop(replies);
-            return self.queue(now, part, request, footprint);
-        }
-        drop(replies);
-
+    /// Starts a request as an operation of the worker. Stalls if too many are in flight. `footprint` is `None` if no
+    /// reply precedes this one.
+    #[inline(always)]
+    fn start_operation(
+        &self,
+        now: Now,
+        part: ReplyPart,
+        request: &WorkerRequest<'_>,
+        footprint: Option<Footprint>,
+    ) -> Result<RequestOutcome, Stall> {
         let clients = &self.thread.handler;
         let window = &clients.admission.window;
         if !window.borrow().may_continue() && request.has_keys() {
             return Err(Stall::Turn);
         }
 
+        let command = request.command();
+        let ticket = Ticket { connection: self.id, sequence: self.mailbox.replies.borrow().next_sequence() };
         let timed_command = command.filter(|_| clients.latency.is_on());
-        let (started, label) = (Cell::new(false), Cell::new(None));
-        self.thread.call_at(
-            now,
-            |worker, now, fx| {
-                label.set(timed_command.and_then(|command| self.latency_label(command, worker)));
-                let is_observed = self.observe_start(now, ticket, command, worker);
-                started.set(worker.start_request(now, ticket, request, fx));
-                if is_observed && !started.get() {
-                    self.stop_observing(ticket);
+        let label = timed_command.and_then(|command| self.latency_label(command));
+        let is_observed = self.observe_start(now, ticket, command);
+
+        let (outcome, mut effects) = self.thread.start_request(now, ticket, request);
+        match outcome {
+            RequestOutcome::Declined if is_observed => self.stop_observing(ticket),
+            RequestOutcome::Declined => {}
+            // No reply precedes this one, so it can bypass the pipeline.
+            RequestOutcome::Answered if footprint.is_none() => {
+                if let Effect::Respond(_, response) = effects.remove(0) {
+                    clients.latency.answered(label, CommandOutcome::of(&response), now.mono, now.mono);
+                    self.mailbox.replies.borrow_mut().push_immediate(part, &response);
                 }
-            },
-            |effects| {
-                if !started.get() {
-                    return;
-                }
+            }
+            RequestOutcome::Answered | RequestOutcome::Started => {
+                clients.traffic.count_started();
+                let start = |command| window.borrow_mut().start(command, || self.thread.kept_value_bytes());
+                let share = command.map(start).unwrap_or_default();
+
                 let mut replies = self.mailbox.replies.borrow_mut();
-                let answers_this = |effect: &Effect| matches!(effect, Effect::Respond(to, _) if *to == ticket);
-                // If the worker has answered at once and no reply precedes this one, bypass the pipeline.
-                if early_footprint.is_none() && effects.first().is_some_and(answers_this) {
-                    if let Effect::Respond(_, response) = effects.remove(0) {
-                        clients.latency.answered(label.get(), CommandOutcome::of(&response), now.mono, now.mono);
-                        replies.push_immediate(part, &response);
-                    }
-                } else {
-                    clients.traffic.count_started();
-                    let start = |command| window.borrow_mut().start(command, || self.thread.kept_value_bytes());
-                    let share = command.map(start).unwrap_or_default();
-                    let pending = PendingReply { part, label: label.get(), started: now.mono, share };
-                    let footprint = early_footprint.unwrap_or_else(|| replies.footprint_of(request));
-                    replies.start(pending, footprint);
-                    clients
-                        .slow_candidates
-                        .on_start(now.mono, ticket, || timed_command?.keys().map_first(SmallVec::from_slice));
-                }
-            },
-        );
-        Ok(started.get())
+                let footprint = footprint.unwrap_or_else(|| replies.footprint_of(request));
+                replies.start(PendingReply { part, label, started: now.mono, share }, footprint);
+
+                let first_key = || timed_command?.keys().map_first(SmallVec::from_slice);
+                clients.slow_candidates.on_start(now.mono, ticket, first_key);
+            }
+        }
+
+        self.thread.finish_step(now, effects);
+        Ok(outcome)
     }
 
     /// Queues a command in the worker, behind the earlier ones that it must follow. Stalls if it cannot be queued.
@@ -170,25 +168,26 @@ impl Connection {
         now: Now,
         part: ReplyPart,
         request: &WorkerRequest<'_>,
-        footprint: &Footprint,
-    ) -> Result<bool, Stall> {
+        footprint: Footprint,
+    ) -> Result<RequestOutcome, Stall> {
         let (WorkerRequest::Command(command) | WorkerRequest::BinaryTouch(command)) = request else {
             return Err(Stall::InFlight);
         };
-        let predecessors = self.mailbox.replies.borrow().predecessors(footprint, command).ok_or(Stall::InFlight)?;
+        let predecessors = self.mailbox.replies.borrow().predecessors(&footprint, command).ok_or(Stall::InFlight)?;
 
         let after = &predecessors.map(|sequence| Ticket { connection: self.id, sequence });
         let is_binary_touch = matches!(request, WorkerRequest::BinaryTouch(_));
-        if !self.start_operation(now, part, &WorkerRequest::Queued { command, after, is_binary_touch })? {
+        let queued = WorkerRequest::Queued { command, after, is_binary_touch };
+        if self.start_operation(now, part, &queued, Some(footprint))? == RequestOutcome::Declined {
             return Err(Stall::InFlight);
         }
 
         self.mailbox.replies.borrow_mut().mark_queued(&predecessors);
-        Ok(true)
+        Ok(RequestOutcome::Started)
     }
 
-    fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {
-        let level = worker.level_of(command);
+    fn latency_label(&self, command: &Command<'_>) -> Option<CommandLabel> {
+        let level = self.thread.level_of(command);
         if self.is_binary() { CommandLabel::of_binary(command, level) } else { CommandLabel::of(command, level) }
     }
 
@@ -207,7 +206,7 @@ impl Connection {
             return self.answer_observed(now, commands, hashed_key, reply_bytes_max, out);
         }
         let on_answered = |command: &Command<'_>, answered| latency.answered_locally(command, answered);
-        let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_locally(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         thread.sampler.pass(answered);
         answered
     }
@@ -231,7 +230,7 @@ impl Connection {
         }
         let start = out.len();
         let on_answered = |command: &Command<'_>, answered| latency.answered_locally(command, answered);
-        let answered = thread.answer_batch(now, commands, hashed_key, reply_bytes_max, out, on_answered);
+        let answered = thread.answer_locally(now, commands, hashed_key, reply_bytes_max, out, on_answered);
         for command in &commands[..answered] {
             self.count_answered(now, command, |sample| sample.on_text_reply(&out[start..]));
         }
@@ -281,10 +280,10 @@ impl Connection {
 
     /// Counts a request that is about to start as an operation of the worker. Returns whether it is observed.
     #[inline(always)]
-    fn observe_start(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, worker: &mut Worker) -> bool {
+    fn observe_start(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>) -> bool {
         let is_observed = self.thread.sampler.observes(1);
         if is_observed {
-            self.begin_observing(now, ticket, command, worker);
+            self.begin_observing(now, ticket, command);
         } else {
             self.thread.sampler.pass(1);
         }
@@ -293,10 +292,10 @@ impl Connection {
 
     #[cold]
     #[inline(never)]
-    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>, worker: &mut Worker) {
+    fn begin_observing(&self, now: Now, ticket: Ticket, command: Option<&Command<'_>>) {
         if let Some((tracer, command)) = self.thread.tracer.as_deref().zip(command) {
             let key = || RequiredAccess::of(command).first_key().map(|key| Token::of(&key).0);
-            tracer.begin(now.mono, ticket, command, || (self.latency_label(command, worker), key()));
+            tracer.begin(now.mono, ticket, command, || (self.latency_label(command), key()));
         }
         if let Some(sample) = self.next_sample(now, command) {
             self.thread.sampler.await_response(ticket, sample, &self.thread.handler.context.usage);

@@ -22,11 +22,12 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use memring_cluster::now::{Mono, Now};
-use memring_engine::effect::Effect;
-use memring_engine::worker::{FastAnswer, Worker};
+use memring_engine::effect::{Effect, Ticket};
+use memring_engine::worker::{FastAnswer, RequestOutcome, Worker, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::frame::{PeekedWrite, ReadRequestRef};
 use memring_protocol::key::KeyRef;
+use memring_protocol::level::Level;
 use memring_protocol::text::Command;
 use memring_store::buffer_pool;
 use tokio::io::Interest;
@@ -116,33 +117,40 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 
     /// Calls the machine, then performs its effects.
     pub fn call(self: &Rc<Self>, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
-        self.call_at(self.clock.now(), input, |_effects| {});
+        self.call_at(self.clock.now(), input);
     }
 
-    /// Like [`Self::call`], for a caller that has read the clock. `take` may remove effects before the others are
-    /// performed.
-    pub(crate) fn call_at(
-        self: &Rc<Self>,
-        now: Now,
-        input: impl FnOnce(&mut M, Now, &mut Vec<Effect>),
-        take: impl FnOnce(&mut Vec<Effect>),
-    ) {
+    /// Like [`Self::call`], for a caller that has read the clock.
+    pub(crate) fn call_at(self: &Rc<Self>, now: Now, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
+        let ((), effects) = self.step(now, input);
+        self.finish_step(now, effects);
+    }
+
+    /// Calls the machine, and returns its result and its effects. Pass those to [`Self::finish_step`].
+    #[inline(always)]
+    fn step<T>(self: &Rc<Self>, now: Now, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>) -> T) -> (T, Vec<Effect>) {
         let mut effects = self.spare_effects.take();
+        let mut machine = self.machine.borrow_mut();
+        let result = input(&mut machine, now, &mut effects);
+
+        self.was_called.set(true);
+        if let Some(deadline) = machine.next_deadline()
+            && deadline < self.next_timer.get()
         {
-            let mut machine = self.machine.borrow_mut();
-            input(&mut machine, now, &mut effects);
-            self.was_called.set(true);
-            if let Some(deadline) = machine.next_deadline()
-                && deadline < self.next_timer.get()
-            {
-                self.next_timer.set(deadline);
-                self.reactor.run_queue().notify_driver();
-            }
+            self.next_timer.set(deadline);
+            self.reactor.run_queue().notify_driver();
         }
+        drop(machine);
+
         if self.sampler.is_following() {
             self.follow(now, &effects);
         }
-        take(&mut effects);
+        (result, effects)
+    }
+
+    /// Performs the effects of a step, and keeps their vector for the next.
+    #[inline(always)]
+    pub(crate) fn finish_step(self: &Rc<Self>, now: Now, mut effects: Vec<Effect>) {
         if !effects.is_empty() {
             self.perform(now, &mut effects);
         }
@@ -259,7 +267,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 
     fn release_queries(self: &Rc<Self>, now: Now) {
         if self.holds_queries.take() {
-            self.call_at(now, Machine::release_queries, |_effects| {});
+            self.call_at(now, Machine::release_queries);
         }
     }
 
@@ -276,10 +284,10 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         // once, the new loss is reported in the next iteration, so that it cannot starve the other tasks.
         let lost = std::mem::take(&mut *self.lost.borrow_mut());
         for peer in lost {
-            self.call_at(now, |machine, now, fx| machine.on_peer_lost(now, peer, fx), |_effects| {});
+            self.call_at(now, |machine, now, fx| machine.on_peer_lost(now, peer, fx));
         }
         if now.mono >= self.next_timer.get() {
-            self.call_at(now, Machine::on_timer, |_effects| {});
+            self.call_at(now, Machine::on_timer);
         }
 
         self.next_heartbeat.set(now.mono.after(HEARTBEAT));
@@ -317,7 +325,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 impl<S: EffectHandler> EventLoop<Worker, S> {
     /// Answers leading commands from the local store and returns how many. `known` is a key that is already hashed.
     #[inline(always)]
-    pub(crate) fn answer_batch<'c>(
+    pub(crate) fn answer_locally<'c>(
         &self,
         now: Now,
         commands: &[Command<'c>],
@@ -326,12 +334,28 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         out: &mut BytesMut,
         on_answered: impl FnMut(&Command<'c>, FastAnswer),
     ) -> usize {
-        self.machine.borrow_mut().answer_batch(now, commands, known, reply_bytes_max, out, on_answered)
+        self.machine.borrow_mut().answer_locally(now, commands, known, reply_bytes_max, out, on_answered)
     }
 
-    /// Answers a binary request from the local store, if possible. Like `answer_batch`, it has no effects.
+    /// Answers a binary request from the local store, if possible. Like `answer_locally`, it has no effects.
     pub(crate) fn answer_binary(&self, now: Now, request: &FastRequest<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
         self.machine.borrow_mut().answer_binary(now, request, out)
+    }
+
+    /// Passes a request to the worker. The caller must pass the effects to [`Self::finish_step`], and may remove the
+    /// request's response first.
+    #[inline(always)]
+    pub(crate) fn start_request(
+        self: &Rc<Self>,
+        now: Now,
+        ticket: Ticket,
+        request: &WorkerRequest<'_>,
+    ) -> (RequestOutcome, Vec<Effect>) {
+        self.step(now, |worker, now, effects| worker.start_request(now, ticket, request, effects))
+    }
+
+    pub(crate) fn level_of(&self, command: &Command<'_>) -> Option<Level> {
+        self.machine.borrow_mut().level_of(command)
     }
 
     /// Loads these keys' parts of the store into the CPU cache.
@@ -339,16 +363,16 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         self.machine.borrow().prefetch(keys);
     }
 
-    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::flush_batch`] must
+    /// Starts collecting the commands' requests to peers, so that they are sent together. [`Self::release_queries_unless_busy`] must
     /// follow before the task returns.
-    pub(crate) fn start_batch(&self) {
+    pub(crate) fn hold_queries(&self) {
         self.holds_queries.set(true);
         self.machine.borrow_mut().hold_queries();
     }
 
-    /// Sends the requests that were collected since [`Self::start_batch`]. If many clients are ready, that happens after
+    /// Sends the requests that were collected since [`Self::hold_queries`]. If many clients are ready, that happens after
     /// the last of them. It adds no delay, because links send only then.
-    pub(crate) fn flush_batch(self: &Rc<Self>, now: Now) {
+    pub(crate) fn release_queries_unless_busy(self: &Rc<Self>, now: Now) {
         if !self.reactor.is_busy() {
             self.release_queries(now);
         }

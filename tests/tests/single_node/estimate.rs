@@ -40,7 +40,7 @@ impl ReadThrough {
         let limits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 1 << 10 };
         let ParseStep::Command { command, .. } = parse(request, &limits) else { panic!("not a command") };
         let mut reply = BytesMut::new();
-        assert_eq!(self.worker.answer_batch(self.now, &[command], None, usize::MAX, &mut reply, |_, _| {}), 1);
+        assert_eq!(self.worker.answer_locally(self.now, &[command], None, usize::MAX, &mut reply, |_, _| {}), 1);
         reply
     }
 

@@ -68,7 +68,7 @@ fn a_set_by_an_old_view_is_not_answered_alone() {
     let command = command_of(&line);
     let (mut out, old) = (BytesMut::new(), Arc::clone(&shared.topology()));
     assert_eq!(
-        node.answer_batch(now, std::slice::from_ref(&command), None, 1 << 20, &mut out, |_, _| {}),
+        node.answer_locally(now, std::slice::from_ref(&command), None, 1 << 20, &mut out, |_, _| {}),
         1,
         "at first it is"
     );

@@ -25,8 +25,9 @@ impl SingleNode {
         let commands: Vec<_> = lines.iter().map(|line| command_of(line)).collect();
         let mut reported = Vec::new();
         let mut out = BytesMut::new();
-        let answered =
-            self.node.answer_batch(self.now, &commands, None, 1 << 20, &mut out, |_, answered| reported.push(answered));
+        let answered = self
+            .node
+            .answer_locally(self.now, &commands, None, 1 << 20, &mut out, |_, answered| reported.push(answered));
         (answered, reported)
     }
 

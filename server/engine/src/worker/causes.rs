@@ -22,7 +22,7 @@ pub enum Cause {
     Peer(LinkId, RequestId),
 }
 
-/// The causes of one call. There are several only if batched reads share a message.
+/// The causes of one call. There are several only if reads share a message.
 pub type Causes = SmallVec<[Cause; 2]>;
 
 impl Worker {

@@ -7,7 +7,7 @@
 //! server or the simulator executes its effects.
 //!
 //! ```text
-//! request/  orders and limits the requests in flight, and chooses between the two paths below for each
+//! request/  orders and limits the requests in flight
 //!    │
 //! command/  turns commands into reads and writes, and results into responses     fast_path/  needs no other node
 //!    │
@@ -53,8 +53,8 @@ pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors,
-    RequestSource, RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetPart, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors,
+    RequestOutcome, RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
@@ -141,8 +141,7 @@ impl Worker {
         Tracer::new(self.shared.settings(), Some(self.number))
     }
 
-    /// Starts a request that the fast path has not answered. Returns false, and starts nothing, if it declines a long
-    /// get or a queued command.
+    /// Starts a request that the fast path has not answered.
     #[inline]
     pub fn start_request(
         &mut self,
@@ -150,12 +149,20 @@ impl Worker {
         ticket: Ticket,
         request: &WorkerRequest<'_>,
         effects: &mut Vec<Effect>,
-    ) -> bool {
+    ) -> RequestOutcome {
+        let first_effect = effects.len();
+
         match *request {
             WorkerRequest::Command(command) => self.on_request(now, ticket, command, effects),
-            WorkerRequest::LongGet(command) => return self.on_long_get(now, ticket, command, effects),
+            WorkerRequest::LongGet(command) => {
+                if !self.on_long_get(now, ticket, command, effects) {
+                    return RequestOutcome::Declined;
+                }
+            }
             WorkerRequest::Queued { command, after, is_binary_touch } => {
-                return self.on_queued(now, ticket, command, after, is_binary_touch, effects);
+                if !self.on_queued(now, ticket, command, after, is_binary_touch, effects) {
+                    return RequestOutcome::Declined;
+                }
             }
             WorkerRequest::BinaryTouch(command) => self.on_binary_touch(now, ticket, command, effects),
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
@@ -165,7 +172,11 @@ impl Worker {
                 self.on_rejected_value(now, ticket, why, key, removes, effects)
             }
         }
-        true
+
+        match effects.get(first_effect) {
+            Some(Effect::Respond(answered, _)) if *answered == ticket => RequestOutcome::Answered,
+            _ => RequestOutcome::Started,
+        }
     }
 
     /// Starts a client's command. Produces exactly one [`Effect::Respond`] for the ticket, now or later, and none for
@@ -335,14 +346,14 @@ impl Worker {
         }
     }
 
-    /// Answers a batch of commands on the fast path, up to the first one that needs another node. Appends the replies
+    /// Answers commands on the fast path, up to the first one that needs another node. Appends the replies
     /// to `out` in order and returns their number. The next command was not started: pass it to [`Worker::on_request`].
     ///
     /// `hashed_key` is the key of a single command that was already hashed for [`Worker::prefetch`]. A reply of several
     /// values above `reply_bytes_max` is declined, and so is every command once `out` holds more than that.
     /// `on_answered` is called for each answered command.
     #[inline(always)]
-    pub fn answer_batch<'c>(
+    pub fn answer_locally<'c>(
         &mut self,
         now: Now,
         commands: &[Command<'c>],

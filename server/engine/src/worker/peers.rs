@@ -119,7 +119,7 @@ impl Worker {
         });
     }
 
-    /// Handles a batch of acknowledgements of requests that this thread has sent to `from`.
+    /// Handles many acknowledgements of requests that this thread has sent to `from`.
     pub fn on_peer_acknowledgements(
         &mut self,
         now: Now,

@@ -26,7 +26,7 @@ impl Worker {
         });
     }
 
-    /// Like [`Worker::answer_batch`] for one command, with a topology that may be stale.
+    /// Like [`Worker::answer_locally`] for one command, with a topology that may be stale.
     pub fn answers_with_topology(
         &self,
         topology: &Topology,

@@ -171,25 +171,25 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
     match event {
         LinkEvent::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, replicate, fx);
-            thread.call_at(now, replicate, |_effects| {});
+            thread.call_at(now, replicate);
         }
         LinkEvent::InPlace(BorrowedMessage::Partial(partial)) => {
-            thread.call_at(now, |machine, now, fx| machine.on_peer_partial(now, link, partial, fx), |_effects| {});
+            thread.call_at(now, |machine, now, fx| machine.on_peer_partial(now, link, partial, fx));
         }
         LinkEvent::InPlace(BorrowedMessage::Compare(id, compare)) => {
             let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, compare, fx);
-            thread.call_at(now, compare, |_effects| {});
+            thread.call_at(now, compare);
         }
         LinkEvent::Read(read) => {
             if !thread.answer_read(now, read, outbox) {
                 let request = wire::to_owned_read(read);
                 let answer =
                     |machine: &mut M, now, fx: &mut _| machine.on_peer_request(now, link, read.id, request, fx);
-                thread.call_at(now, answer, |_effects| {});
+                thread.call_at(now, answer);
             }
         }
         LinkEvent::Message(Message::Request(id, request)) => {
-            thread.call_at(now, |machine, now, fx| machine.on_peer_request(now, link, id, request, fx), |_effects| {});
+            thread.call_at(now, |machine, now, fx| machine.on_peer_request(now, link, id, request, fx));
         }
         LinkEvent::Refusable(id) => {
             // The peer retries with an older kind of request, or with another node.

@@ -203,15 +203,15 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
     match event {
         LinkEvent::InPlace(BorrowedMessage::Acknowledgements(acks)) => {
             let on_acks = |machine: &mut M, now, fx: &mut _| machine.on_peer_acknowledgements(now, peer, acks, fx);
-            thread.call_at(now, on_acks, |_effects| {});
+            thread.call_at(now, on_acks);
             Ok(())
         }
         LinkEvent::Message(Message::Reply(id, reply)) => {
-            thread.call_at(now, |machine, now, fx| machine.on_peer_reply(now, peer, id, reply, fx), |_effects| {});
+            thread.call_at(now, |machine, now, fx| machine.on_peer_reply(now, peer, id, reply, fx));
             Ok(())
         }
         LinkEvent::Progress(id) => {
-            thread.call_at(now, |machine, now, fx| machine.on_peer_progress(now, peer, id, fx), |_effects| {});
+            thread.call_at(now, |machine, now, fx| machine.on_peer_progress(now, peer, id, fx));
             Ok(())
         }
         LinkEvent::Preamble(preamble) => {

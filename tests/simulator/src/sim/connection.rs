@@ -1,17 +1,16 @@
-//! The connections of simulated clients. They pass requests to a worker through the same code as the server's
-//! (`WorkerRequest::submit`), and count which entry point accepted each.
+//! The connections of simulated clients. They pass requests to a worker as the server's do (`Connection::submit`),
+//! and count which entry point accepted each.
 
 mod unanswered;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::slice;
 
 use bytes::{Bytes, BytesMut};
 use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::worker::{
-    Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestSource, Worker, WorkerRequest,
+    Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestOutcome, Worker, WorkerRequest,
     needs_large_block,
 };
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
@@ -25,14 +24,14 @@ use super::wire::{self, BinaryCall};
 
 /// The entry points that must accept requests in a cluster with several copies of each key.
 pub const ENTRY_POINTS: [&str; 10] = [
-    "answer_batch, get",
-    "answer_batch, multi-get",
-    "answer_batch, mg",
-    "answer_batch, pipeline",
+    "answer_locally, get",
+    "answer_locally, multi-get",
+    "answer_locally, mg",
+    "answer_locally, pipeline",
     "answer_binary, get",
     "on_request",
     "on_long_get",
-    "long get in batches",
+    "long get in parts",
     "on_large_request",
     "on_rejected_value",
 ];
@@ -94,7 +93,7 @@ impl Connections {
     pub(super) fn on_response(&mut self, ticket: Ticket, response: Response) -> Option<(u64, Response)> {
         let pending = self.pending.get_mut(&ticket.connection).expect("a request is answered once");
         let earlier = pending.parts[ticket.sequence as usize].replace(response);
-        assert!(earlier.is_none(), "a batch is answered once");
+        assert!(earlier.is_none(), "a part is answered once");
         if pending.parts.iter().any(Option::is_none) {
             return None;
         }
@@ -172,7 +171,7 @@ impl Iteration<'_> {
         let frames: Vec<Bytes> = gets.iter().map(|(_, line)| wire::text_request(line)).collect();
         let commands: Vec<Command<'_>> = frames.iter().map(|frame| wire::command_of(frame, &self.limits)).collect();
 
-        let mut answers = self.answer_batch(&commands).into_iter();
+        let mut answers = self.answer_locally(&commands).into_iter();
         for ((operation, _), command) in gets.iter().zip(&commands) {
             self.open(*operation);
             match answers.next() {
@@ -209,7 +208,7 @@ impl Iteration<'_> {
             self.current().predecessors = earlier.iter().map(|ticket| ticket.connection).collect();
         }
 
-        let Ok(is_accepted) = self.start_operation(request);
+        let is_accepted = self.start_operation(request) != RequestOutcome::Declined;
         if !is_accepted {
             self.connections.pending.remove(&connection);
         }
@@ -228,36 +227,53 @@ impl Iteration<'_> {
     }
 
     fn submit(&mut self, request: &WorkerRequest<'_>) {
-        let Ok(is_accepted) = request.submit(self);
-        assert!(is_accepted, "only a long get can be declined");
+        assert_ne!(self.try_submit(request), RequestOutcome::Declined, "only a long get can be declined");
+    }
+
+    fn try_submit(&mut self, request: &WorkerRequest<'_>) -> RequestOutcome {
+        if let Some(command) = request.fast_path_command()
+            && self.current().binary.is_none()
+            && let Some(response) = self.answer_locally(slice::from_ref(command)).pop()
+        {
+            self.respond(response);
+            return RequestOutcome::Answered;
+        }
+
+        self.start_operation(request)
     }
 
     fn submit_text(&mut self, command: &Command<'_>, line: &Bytes) {
         let limit = GetLimit::new(self.limits.item_bytes_max);
         let mut long_get = match command {
             Command::Get { keys, .. } if limit.is_long(keys) => {
-                let Ok(Some(batch_keys)) = limit.start_or_batch_size(self, command, keys.count()) else { return };
-                LongGet::new(line, 1, batch_keys)
+                if GetLimit::may_start_whole(keys.count())
+                    && self.try_submit(&WorkerRequest::LongGet(command)) != RequestOutcome::Declined
+                {
+                    return;
+                }
+                LongGet::new(line, 1, limit.first_part_keys(keys.count()))
             }
             Command::GetAndTouch { keys, .. } if limit.is_long(keys) => LongGet::new(line, 2, limit.keys_max()),
             _ => return self.submit(&WorkerRequest::Command(command)),
         };
 
-        self.count("long get in batches");
+        self.count("long get in parts");
         loop {
-            let batch = long_get.next_batch();
-            let ParseStep::Command { command, .. } = batch.step(&self.limits) else { panic!("a batch is not a get") };
-            let Ok(is_accepted) = long_get.submit_batch(self, limit, &batch, &command);
-            if is_accepted && batch.is_last() {
+            let part = long_get.next_part();
+            let ParseStep::Command { command, .. } = part.step(&self.limits) else { panic!("a part is not a get") };
+            let outcome = self.try_submit(&long_get.request(limit, &command));
+
+            long_get.on_submitted(limit, &part, outcome);
+            if outcome != RequestOutcome::Declined && part.is_last() {
                 return;
             }
         }
     }
 
     /// Returns the replies to those leading commands that the fast path answers.
-    fn answer_batch(&mut self, commands: &[Command<'_>]) -> Vec<Response> {
+    fn answer_locally(&mut self, commands: &[Command<'_>]) -> Vec<Response> {
         let mut out = BytesMut::new();
-        let answer = || self.worker.answer_batch(self.now, commands, None, OUTPUT_BYTES_MAX, &mut out, |_, _| {});
+        let answer = || self.worker.answer_locally(self.now, commands, None, OUTPUT_BYTES_MAX, &mut out, |_, _| {});
         let answered = trace::untraced(answer);
 
         let mut out = out.freeze();
@@ -265,13 +281,13 @@ impl Iteration<'_> {
         for command in &commands[..answered] {
             trace::log_fast_answer(command);
             self.count(match command {
-                _ if answered > 1 => "answer_batch, pipeline",
-                Command::Get { keys, .. } if keys.count() > 1 => "answer_batch, multi-get",
-                Command::Get { .. } => "answer_batch, get",
-                Command::MetaGet(_) => "answer_batch, mg",
-                Command::Store { .. } => "answer_batch, set",
-                Command::MetaSet { .. } => "answer_batch, ms",
-                _ => "answer_batch, other",
+                _ if answered > 1 => "answer_locally, pipeline",
+                Command::Get { keys, .. } if keys.count() > 1 => "answer_locally, multi-get",
+                Command::Get { .. } => "answer_locally, get",
+                Command::MetaGet(_) => "answer_locally, mg",
+                Command::Store { .. } => "answer_locally, set",
+                Command::MetaSet { .. } => "answer_locally, ms",
+                _ => "answer_locally, other",
             });
             replies.push(wire::take_text_reply(&mut out));
         }
@@ -317,26 +333,13 @@ impl Iteration<'_> {
     fn count(&mut self, entry_point: &'static str) {
         *self.connections.coverage.entry(entry_point).or_default() += 1;
     }
-}
 
-impl RequestSource for Iteration<'_> {
-    type Stall = Infallible;
-
-    fn is_binary(&self) -> bool {
-        self.connections.pending[&self.connections.opened].binary.is_some()
-    }
-
-    fn try_fast_path(&mut self, command: &Command<'_>) -> bool {
-        let Some(response) = self.answer_batch(slice::from_ref(command)).pop() else { return false };
-        self.respond(response);
-        true
-    }
-
-    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> Result<bool, Infallible> {
+    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> RequestOutcome {
         let ticket = self.add_part();
-        if !self.worker.start_request(self.now, ticket, request, &mut self.effects) {
+        let outcome = self.worker.start_request(self.now, ticket, request, &mut self.effects);
+        if outcome == RequestOutcome::Declined {
             self.current().parts.pop();
-            return Ok(false);
+            return outcome;
         }
 
         self.count(match request {
@@ -350,6 +353,6 @@ impl RequestSource for Iteration<'_> {
             WorkerRequest::Large { .. } => "on_large_request",
             WorkerRequest::Rejected { .. } => "on_rejected_value",
         });
-        Ok(true)
+        outcome
     }
 }

@@ -13,7 +13,7 @@ use super::workload::RegisterWorkload;
 use crate::check::registers::{RegisterOutcome, Violation, check_monotonic_with, check_registers};
 
 /// The entry points that only a single copy reaches.
-pub const COVERAGE: [&str; 3] = ["answer_batch, set", "answer_batch, ms", "answer_binary, set"];
+pub const COVERAGE: [&str; 3] = ["answer_locally, set", "answer_locally, ms", "answer_binary, set"];
 
 /// Enough keys that some move at each change of the ring.
 const REGISTERS: usize = 16;

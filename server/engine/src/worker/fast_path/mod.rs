@@ -26,7 +26,7 @@ use super::runtime::tally::{CommandCounters, ReadKind};
 use crate::state::feed::Record;
 use crate::state::{Layout, Shared, Topology};
 
-/// What the fast path uses while it answers one batch of commands.
+/// What the fast path uses while it answers the commands that have arrived together.
 pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
@@ -106,7 +106,7 @@ pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
 
 impl FastPath<'_> {
     /// Answers commands until one is declined, and returns the number answered. `hashed_key` saves hashing the key of a
-    /// single command again. A larger batch hashes all its keys first, and prefetches their memory.
+    /// single command again. The keys of several are hashed first, and their memory is prefetched.
     #[inline(always)]
     pub(crate) fn answer_all<'c>(
         &self,
@@ -225,14 +225,14 @@ impl FastPath<'_> {
 
         let mut rest = keys.iter();
         loop {
-            let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
+            let group: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
                 KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
-            if batch.is_empty() {
+            if group.is_empty() {
                 break;
             }
 
-            self.shared.store.prefetch(&batch);
-            for key in batch {
+            self.shared.store.prefetch(&group);
+            for key in group {
                 let Some(AnsweredKey { value_len }) = self.put_value(get, key, out) else { return false };
                 if let Some(value_len) = value_len {
                     hit_sizes.push(HitSize { key_len: key.len(), value_len });

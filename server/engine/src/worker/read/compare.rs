@@ -11,7 +11,6 @@ use bytes::Bytes;
 use memring_cluster::now::Mono;
 use memring_messages::{Reply, Request};
 use memring_protocol::entry::Item;
-use memring_protocol::key::Key;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
@@ -23,7 +22,7 @@ use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::held_gets::{GetRequest, HeldGets};
 use super::key_group::KeyGroup;
-use super::local_copies::{CompareBatch, LocalCopies, Row, RowResult, append_block, append_value};
+use super::local_copies::{LocalCopies, PlannedRequest, Row, RowResult, append_block, append_value};
 use super::rules::{REPLY_BYTES_MAX, count_answered_key};
 use super::values::{concatenated, fit_one_reply};
 use super::{Reads, ReplyShape};
@@ -97,7 +96,7 @@ impl<M> Reads<M> {
             return false;
         }
 
-        if copies.batches.is_empty() {
+        if copies.planned.is_empty() {
             self.reply_buffers.put_back(copies.buffer);
             self.start_key_by_key(ctx, get.ticket, reads, get.with_cas);
         } else {
@@ -111,7 +110,7 @@ impl<M> Reads<M> {
         match self.held_gets.gets[..] {
             [] => return,
             [only] => {
-                let key = Key::new(self.held_gets.take_keys()).expect("the grammar lets only legal keys pass");
+                let key = self.held_gets.take_only_key();
                 self.start_alone(ctx, only, KeyRead::of(key));
             }
             _ => {
@@ -130,7 +129,7 @@ impl<M> Reads<M> {
         let mut copies = LocalCopies::new(keys.clone(), gets.len(), self.reply_buffers.take());
 
         let mut rest = held.each_key(&keys);
-        let mut group = KeyGroup::default();
+        let mut group = KeyGroup::with_tokens(held.known_tokens());
         while group.refill(ctx, &mut rest) {
             for (key, confirmation) in group.prefetched(ctx) {
                 if copies.buffer.len() >= SHARED_BUFFER_BYTES_MAX {
@@ -151,8 +150,8 @@ impl<M> Reads<M> {
 
     /// Sends the requests. `reads` are those of a multi-get's rows that are gathered from the start.
     fn compare(&mut self, ctx: &mut Context<'_>, copies: LocalCopies, clients: Clients, reads: KeyReads) {
-        let LocalCopies { keys, buffer, rows, batches, .. } = copies;
-        if batches.is_empty() {
+        let LocalCopies { keys, buffer, rows, planned, .. } = copies;
+        if planned.is_empty() {
             return self.reply_buffers.put_back(buffer);
         }
 
@@ -163,7 +162,7 @@ impl<M> Reads<M> {
         let readers = if is_hedged { Readers::Several } else { Readers::One };
         let buffer = self.reply_buffers.freeze(buffer, readers);
         let sent_at = ctx.mono();
-        let waiting = batches.len();
+        let waiting = planned.len();
         let id = self.comparisons.insert(ComparedGets {
             clients,
             keys,
@@ -178,7 +177,7 @@ impl<M> Reads<M> {
         self.comparisons.set_timer(sent_at.after(wait), id, ctx);
         self.gather_for_multi_get(ctx, id, gathered_rows, reads);
 
-        for (index, CompareBatch { replica, versions, rows }) in (0..).zip(batches) {
+        for (index, PlannedRequest { replica, versions, rows }) in (0..).zip(planned) {
             // A gathered key that misses its level can have ended the get.
             let Some(gets) = self.comparisons.get_mut(id) else { return };
             if is_hedged {
@@ -324,7 +323,7 @@ impl<M> Reads<M> {
         }
     }
 
-    fn start_alone(&mut self, ctx: &mut Context<'_>, get: GetRequest, read: KeyRead) {
+    pub(super) fn start_alone(&mut self, ctx: &mut Context<'_>, get: GetRequest, read: KeyRead) {
         self.start_key_by_key(ctx, get.ticket, KeyReads::from_buf([read]), get.with_cas);
     }
 

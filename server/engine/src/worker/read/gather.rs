@@ -15,8 +15,8 @@ use memring_store::MissReason;
 use smallvec::SmallVec;
 
 use super::ReplyShape;
-use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
+use super::queries::QueryMessages;
 use super::rules::is_only_copy;
 use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
@@ -95,7 +95,7 @@ pub(super) struct KeyReader<'a> {
     pub(super) now: Now,
     pub(super) worker: u16,
     pub(super) is_access: bool,
-    pub(super) queries: &'a mut QueryBatches,
+    pub(super) queries: &'a mut QueryMessages,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
     pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
 }
@@ -117,7 +117,7 @@ impl<M> Gather<M> {
 
 impl<'a> KeyReader<'a> {
     #[inline(always)]
-    pub(super) fn new(ctx: &Context<'a>, is_access: bool, queries: &'a mut QueryBatches) -> Self {
+    pub(super) fn new(ctx: &Context<'a>, is_access: bool, queries: &'a mut QueryMessages) -> Self {
         let Context { shared, topology, now, worker, .. } = *ctx;
         Self { shared, topology, now, worker, is_access, queries, from_disk: None }
     }

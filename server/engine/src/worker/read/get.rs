@@ -5,7 +5,7 @@
 //! [`Reads::read_at_once`], then path 3. A `gat` is a write.
 //!
 //! ```text
-//! WorkerRequest::submit
+//! Connection::submit
 //!   └─► 1 fast path
 //!         └─ declined ─► start_get ─┬─► 2 compared ─ not confirmed ─┐
 //!                                   └─► 3 key by key ◄──────────────┘
@@ -20,8 +20,8 @@
 //!    - *Falls back* to [`Reads::start_get`] with all keys, if a miss is not final, a value is large or not in memory,
 //!      or the reply grows too long.
 //! 2. **Compared** (`compare.rs`).
-//!    - *Condition:* several keys, of which the first needs several copies. Or one key whose level needs two, while the
-//!      caller holds queries back and another such get joins it.
+//!    - *Condition:* several keys, of which the first needs several copies. Or one key of this node whose level needs
+//!      two, while the caller holds queries back and another such get joins it (`held_gets.rs`).
 //!    - *Reason:* the keys share an operation and a buffer, and a replica confirms a hundred with one short message.
 //!    - *Falls back* to path 3 for each key whose local copy cannot be compared, whose value is large or not in memory,
 //!      or that is not confirmed in time.
@@ -42,22 +42,28 @@
 //! | The store returns no expired or flushed item. | `AccessContext::is_dead` | all |
 //! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 3 |
 
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Keys;
 use memring_store::PREFETCH_KEYS_MAX;
 
 use super::Reads;
+use super::gather::KeyRead;
 use super::held_gets::GetRequest;
 use super::rules::{is_observed, is_only_copy};
-use super::values::{fit_one_reply, reads_of};
+use super::values::{KEY_IS_LEGAL, fit_one_reply, reads_of};
 use crate::effect::Ticket;
 use crate::replica::prefetch;
 use crate::worker::runtime::context::Context;
 
-/// The path that a get tries after the fast path. It is chosen before any key is hashed, so a shortcut finds out by
-/// itself whether this node has the keys.
+/// The path that a get takes after the fast path.
 enum GetPath<'k> {
-    Batched { key: &'k [u8] },
+    /// This node is a replica of the only key, so the get waits for others that can share its comparison.
+    Held {
+        key: &'k [u8],
+        token: Option<Token>,
+    },
+    /// Only other nodes hold the only key.
+    Remote(KeyRef<'k>),
     Compared,
     KeyByKey,
 }
@@ -65,17 +71,17 @@ enum GetPath<'k> {
 impl<M> Reads<M> {
     /// Starts a get that the fast path has not answered.
     pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
-        match self.path_of_get(ctx, keys) {
-            GetPath::Batched { key } => return self.held_gets.push(GetRequest { ticket, with_cas }, key),
-            GetPath::Compared => {
-                if self.start_comparing(ctx, GetRequest { ticket, with_cas }, keys) {
-                    return;
-                }
-            }
-            GetPath::KeyByKey => {}
-        }
+        let get = GetRequest { ticket, with_cas };
 
-        self.start_key_by_key(ctx, ticket, reads_of(keys), with_cas);
+        match self.path_of_get(ctx, keys) {
+            GetPath::Held { key, token } => self.held_gets.push(get, key, token),
+            GetPath::Remote(key) => {
+                let read = KeyRead::of(self.remote_keys.share(key));
+                self.start_alone(ctx, get, read);
+            }
+            GetPath::Compared if self.start_comparing(ctx, get, keys) => {}
+            GetPath::Compared | GetPath::KeyByKey => self.start_key_by_key(ctx, ticket, reads_of(keys), with_cas),
+        }
     }
 
     /// Starts a get whose reply could exceed the output limit, unless it is known to. Returns whether it has started.
@@ -97,8 +103,8 @@ impl<M> Reads<M> {
         }
 
         let reads = reads_of(keys);
-        for batch in reads.chunks(PREFETCH_KEYS_MAX) {
-            prefetch(&ctx.shared.store, batch.iter().map(|read| &read.key));
+        for group in reads.chunks(PREFETCH_KEYS_MAX) {
+            prefetch(&ctx.shared.store, group.iter().map(|read| &read.key));
         }
 
         let fits = fit_one_reply(ctx, &reads, 0);
@@ -118,11 +124,24 @@ impl<M> Reads<M> {
         let Some(key) = keys.iter().next() else { return GetPath::KeyByKey };
         match copies_needed(ctx, key) {
             2.. if is_multi_get => GetPath::Compared,
-            // A batch waits for one other replica.
-            2 => GetPath::Batched { key },
+            // Held gets wait for one other replica.
+            2 => route(ctx, key),
             _ => GetPath::KeyByKey,
         }
     }
+}
+
+/// Finds out whether this node is a replica of a key.
+#[inline(always)]
+fn route<'k>(ctx: &Context<'_>, key: &'k [u8]) -> GetPath<'k> {
+    // Held keys are hashed several at a time, which costs less.
+    if ctx.topology.layout().is_some_and(|layout| layout.replica_count() == layout.config.members.len()) {
+        return GetPath::Held { key, token: None };
+    }
+
+    let hashed = KeyRef::new(key).expect(KEY_IS_LEGAL);
+    let is_replica = ctx.topology.me().is_some_and(|me| ctx.current_replicas(hashed.partition()).contains(&me));
+    if is_replica { GetPath::Held { key, token: Some(hashed.digest().token()) } } else { GetPath::Remote(hashed) }
 }
 
 fn needs_no_peer(ctx: &Context<'_>, key: &[u8]) -> bool {

@@ -17,8 +17,8 @@ use super::gather::KeyRead;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 
-/// A single get of a larger value runs by itself, because a batch would save little of its cost.
-const BATCHED_VALUE_BYTES_MAX: usize = 16 * 1024;
+/// A single get of a larger value runs by itself, because sharing would save little of its cost.
+const SHARED_VALUE_BYTES_MAX: usize = 16 * 1024;
 
 /// One key, and what this node has of it.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub(super) struct BufferedItem {
 }
 
 /// The keys of one compare request. A replica gets several requests if its keys do not fit into one.
-pub(super) struct CompareBatch {
+pub(super) struct PlannedRequest {
     pub(super) replica: Slot,
     pub(super) versions: KeyVersions,
     /// The row of each version.
@@ -61,8 +61,8 @@ pub(super) struct LocalCopies {
     key_offset: usize,
     pub(super) buffer: BytesMut,
     pub(super) rows: Vec<Row>,
-    pub(super) batches: SmallVec<[CompareBatch; 2]>,
-    /// The replicas of `batches`, each once.
+    pub(super) planned: SmallVec<[PlannedRequest; 2]>,
+    /// The replicas of `planned`, each once.
     queried: Slots,
 }
 
@@ -73,7 +73,7 @@ impl LocalCopies {
             key_offset: 0,
             buffer,
             rows: Vec::with_capacity(count),
-            batches: SmallVec::new(),
+            planned: SmallVec::new(),
             queried: Slots::new(),
         }
     }
@@ -125,7 +125,7 @@ impl LocalCopies {
     #[inline(always)]
     fn add_to_request(&mut self, replica: Slot, key: KeyRef<'_>, version: Option<Version>) {
         let row = self.rows.len() as u16;
-        if let Some(last) = self.batches.iter_mut().rev().find(|batch| batch.replica == replica)
+        if let Some(last) = self.planned.iter_mut().rev().find(|request| request.replica == replica)
             && last.versions.push(self.key_offset, (key, version))
         {
             return last.rows.push(row);
@@ -136,7 +136,7 @@ impl LocalCopies {
         versions.push(self.key_offset, (key, version));
         rows.push(row);
 
-        self.batches.push(CompareBatch { replica, versions, rows });
+        self.planned.push(PlannedRequest { replica, versions, rows });
         if !self.queried.contains(&replica) {
             self.queried.push(replica);
         }
@@ -176,7 +176,7 @@ impl BufferedItem {
 /// Appends only the value, for a buffer that the gets of several clients share. Returns `None` if it is too large.
 #[inline(always)]
 pub(super) fn append_value(item: &ItemView<'_>, buffer: &mut BytesMut) -> Option<BufferedItem> {
-    let value_len = Some(item.value_len()).filter(|len| *len <= BATCHED_VALUE_BYTES_MAX)?;
+    let value_len = Some(item.value_len()).filter(|len| *len <= SHARED_VALUE_BYTES_MAX)?;
     buffer.reserve(value_len);
     item.copy_value(buffer);
 

@@ -5,7 +5,6 @@
 //! repair: it brings the newest version to a majority and returns it. Readers never write back, so copies change in
 //! only one way.
 
-mod batches;
 mod compare;
 mod confirmation;
 mod digest_set;
@@ -16,6 +15,7 @@ mod held_gets;
 mod history;
 mod key_group;
 mod local_copies;
+mod queries;
 mod rules;
 mod values;
 mod waits;
@@ -33,12 +33,12 @@ use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 use memring_store::PREFETCH_KEYS_MAX;
 
-use self::batches::QueryBatches;
 use self::compare::ComparedGets;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
-use self::held_gets::HeldGets;
+use self::held_gets::{HeldGets, KeyBuffer};
+use self::queries::QueryMessages;
 pub(crate) use self::rules::{is_observed, is_only_copy};
 pub(crate) use self::values::key_of;
 use self::values::values_response;
@@ -96,8 +96,10 @@ pub(crate) struct Reads<M> {
     pub(super) gathers: Ops<Gather<M>>,
     pub(super) comparisons: Ops<ComparedGets>,
     held_gets: HeldGets,
+    /// For the gets of one key that only other nodes hold.
+    remote_keys: KeyBuffer,
     hedging: Hedging,
-    queries: QueryBatches,
+    queries: QueryMessages,
     reply_buffers: ReplyBuffers,
     /// The keys for which the dispatcher is to start a read repair.
     pub(crate) disputed: VecDeque<DisputedRead>,
@@ -111,8 +113,9 @@ impl<M> Reads<M> {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
             held_gets: HeldGets::default(),
+            remote_keys: KeyBuffer::default(),
             hedging: Hedging::new(),
-            queries: QueryBatches::new(),
+            queries: QueryMessages::new(),
             reply_buffers: ReplyBuffers::default(),
             disputed: VecDeque::new(),
             ended: VecDeque::new(),

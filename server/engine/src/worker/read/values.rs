@@ -14,7 +14,7 @@ use crate::worker::runtime::tally::ReadKind;
 /// at its start, so the connection also limits it by those of recent replies.
 const GATHERED_BYTES_MAX: usize = 256 << 20;
 
-const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
+pub(super) const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
 
 /// Counts the results of a get or gat, and returns its response.
 pub(super) fn values_response(ctx: &Context<'_>, reads: &mut [KeyRead], with_cas: bool, kind: ReadKind) -> Response {

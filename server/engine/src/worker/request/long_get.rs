@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, Keys, ParseStep, TextLimits, parse_core};
 
-use super::{OUTPUT_BYTES_MAX, RequestSource, WorkerRequest};
+use super::{OUTPUT_BYTES_MAX, RequestOutcome, WorkerRequest};
 
 /// The most keys that one client may request in one time slice, before the thread serves its other clients.
 const SLICE_KEYS_MAX: usize = 256;
@@ -27,7 +27,7 @@ impl GetLimit {
         Self { keys_max: (OUTPUT_BYTES_MAX / item_bytes_max.max(1)).clamp(1, READ_KEYS_MAX) }
     }
 
-    /// Returns the size of a batch that a worker always accepts.
+    /// Returns the size of a part that a worker always accepts.
     pub fn keys_max(self) -> usize {
         self.keys_max
     }
@@ -38,27 +38,18 @@ impl GetLimit {
         keys.count() > self.keys_max
     }
 
-    /// Tries to start a long get with all its keys. If they are too many, returns the batch size to split it into.
-    pub fn start_or_batch_size<S: RequestSource>(
-        self,
-        source: &mut S,
-        command: &Command<'_>,
-        keys: usize,
-    ) -> Result<Option<usize>, S::Stall> {
-        if keys > SLICE_KEYS_MAX {
-            return Ok(Some(SLICE_KEYS_MAX));
-        }
-
-        let is_started = WorkerRequest::LongGet(command).submit(source)?;
-        if is_started {
-            return Ok(None);
-        }
-
-        Ok(Some(self.reduced_batch_keys(keys)))
+    /// Whether a long get with so many keys is first offered to the worker as a whole.
+    pub fn may_start_whole(keys: usize) -> bool {
+        keys <= SLICE_KEYS_MAX
     }
 
-    /// Returns a smaller batch size for a get whose `keys` values were too large to return at once.
-    fn reduced_batch_keys(self, keys: usize) -> usize {
+    /// Returns the size of the parts for a long get with so many keys that has not started as a whole.
+    pub fn first_part_keys(self, keys: usize) -> usize {
+        if Self::may_start_whole(keys) { self.reduced_part_keys(keys) } else { SLICE_KEYS_MAX }
+    }
+
+    /// Returns a smaller part size for a get whose `keys` values were too large to return at once.
+    fn reduced_part_keys(self, keys: usize) -> usize {
         (keys / 4).max(self.keys_max)
     }
 }
@@ -70,14 +61,14 @@ pub struct LongGet {
     name: Bytes,
     /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
-    /// The most keys in one batch. It shrinks when the worker declines a batch.
-    batch_keys: usize,
-    /// The most keys in all batches of one time slice.
+    /// The most keys in one part. It shrinks when the worker declines a part.
+    part_keys: usize,
+    /// The most keys in all parts of one time slice.
     slice_keys: usize,
 }
 
 /// One of the shorter gets into which a [`LongGet`] is split.
-pub struct LongGetBatch {
+pub struct LongGetPart {
     /// A complete command line.
     line: Vec<u8>,
     /// How many bytes of the first piece it covers.
@@ -87,7 +78,7 @@ pub struct LongGetBatch {
 
 impl LongGet {
     /// Takes a command line that has been parsed, in which `words_before` words precede the keys.
-    pub fn new(line: &Bytes, words_before: usize, batch_keys: usize) -> Self {
+    pub fn new(line: &Bytes, words_before: usize, part_keys: usize) -> Self {
         let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r' | b' ')).map_or(0, |last| last + 1);
         let mut start = 0;
         for _ in 0..words_before {
@@ -97,7 +88,7 @@ impl LongGet {
         Self {
             name: line.slice(..start),
             pieces: [line.slice(start..end)].into(),
-            batch_keys,
+            part_keys,
             slice_keys: SLICE_KEYS_MAX,
         }
     }
@@ -107,58 +98,52 @@ impl LongGet {
         Self {
             name: Bytes::from_static(name),
             pieces,
-            batch_keys: PIECES_SLICE_KEYS_MAX,
+            part_keys: PIECES_SLICE_KEYS_MAX,
             slice_keys: PIECES_SLICE_KEYS_MAX,
         }
     }
 
-    /// Returns the next batch without consuming its keys.
-    pub fn next_batch(&self) -> LongGetBatch {
+    /// Returns the next part without consuming its keys.
+    pub fn next_part(&self) -> LongGetPart {
         let keys = self.pieces.front().map_or(&[][..], |piece| piece);
         let mut covered_bytes = 0;
-        for _ in 0..self.batch_keys.max(1) {
+        for _ in 0..self.part_keys.max(1) {
             covered_bytes += word_len(&keys[covered_bytes..]);
         }
 
         let line = [&self.name, &keys[..covered_bytes], b"\r\n"].concat();
         let is_last = covered_bytes == keys.len() && self.pieces.len() <= 1;
-        LongGetBatch { line, covered_bytes, is_last }
+        LongGetPart { line, covered_bytes, is_last }
     }
 
-    /// Submits `command`, which is `batch` as the connection has parsed it. Returns false if the worker has declined
-    /// it: the next batch then has fewer of the same keys.
-    pub fn submit_batch<S: RequestSource>(
-        &mut self,
-        source: &mut S,
-        limit: GetLimit,
-        batch: &LongGetBatch,
-        command: &Command<'_>,
-    ) -> Result<bool, S::Stall> {
-        let is_long = self.batch_keys > limit.keys_max;
-        let request = if is_long { WorkerRequest::LongGet(command) } else { WorkerRequest::Command(command) };
-        if !request.submit(source)? {
-            self.batch_keys = limit.reduced_batch_keys(self.batch_keys);
-            return Ok(false);
+    /// Returns the request for `command`, which is the next part as the connection has parsed it.
+    pub fn request<'a>(&self, limit: GetLimit, command: &'a Command<'a>) -> WorkerRequest<'a> {
+        let is_long = self.part_keys > limit.keys_max;
+        if is_long { WorkerRequest::LongGet(command) } else { WorkerRequest::Command(command) }
+    }
+
+    /// Moves on to the next part. If the worker has declined this one, the next has fewer of the same keys.
+    pub fn on_submitted(&mut self, limit: GetLimit, part: &LongGetPart, outcome: RequestOutcome) {
+        match outcome {
+            RequestOutcome::Answered | RequestOutcome::Started => self.consume(part),
+            RequestOutcome::Declined => self.part_keys = limit.reduced_part_keys(self.part_keys),
         }
-
-        self.consume(batch);
-        Ok(true)
     }
 
-    /// Returns the most keys in the next batch.
-    pub fn batch_keys(&self) -> usize {
-        self.batch_keys
+    /// Returns the most keys in the next part.
+    pub fn part_keys(&self) -> usize {
+        self.part_keys
     }
 
-    /// Returns the most keys in all batches of one time slice.
+    /// Returns the most keys in all parts of one time slice.
     pub fn slice_keys(&self) -> usize {
         self.slice_keys
     }
 
-    /// Drops the keys of a batch that has started.
-    fn consume(&mut self, batch: &LongGetBatch) {
+    /// Drops the keys of a part that has started.
+    fn consume(&mut self, part: &LongGetPart) {
         if let Some(piece) = self.pieces.front_mut() {
-            piece.advance(batch.covered_bytes);
+            piece.advance(part.covered_bytes);
             if piece.is_empty() {
                 self.pieces.pop_front();
             }
@@ -166,13 +151,13 @@ impl LongGet {
     }
 }
 
-impl LongGetBatch {
-    /// Whether no keys follow this batch.
+impl LongGetPart {
+    /// Whether no keys follow this part.
     pub fn is_last(&self) -> bool {
         self.is_last
     }
 
-    /// Parses the batch as a command.
+    /// Parses the part as a command.
     pub fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
         parse_core(&self.line, limits)
     }
@@ -191,8 +176,8 @@ mod tests {
     const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 8 << 20 };
 
     #[test]
-    fn a_long_get_is_requested_in_batches() {
-        for (line, words_before, keys_max, batches) in [
+    fn a_long_get_is_requested_in_parts() {
+        for (line, words_before, keys_max, parts) in [
             ("get a b c\r\n", 1, 2, &["get a b", "get c"][..]),
             ("gets  a   b c d  \n", 1, 2, &["gets a b", "gets c d"]),
             ("gat 10 a b\r\n", 2, 1, &["gat a", "gat b"]),
@@ -202,9 +187,9 @@ mod tests {
             ("get a b c\r\n", 1, 100, &["get a b c"]),
         ] {
             let mut long = LongGet::new(&Bytes::from_static(line.as_bytes()), words_before, keys_max);
-            for (number, expected) in batches.iter().enumerate() {
-                let batch = long.next_batch();
-                let ParseStep::Command { command, .. } = batch.step(&LIMITS) else { panic!("{line:?}") };
+            for (number, expected) in parts.iter().enumerate() {
+                let part = long.next_part();
+                let ParseStep::Command { command, .. } = part.step(&LIMITS) else { panic!("{line:?}") };
                 let (name, keys) = match command {
                     Command::Get { keys, with_cas } => (if with_cas { "gets" } else { "get" }, keys),
                     Command::GetAndTouch { keys, with_cas, .. } => (if with_cas { "gats" } else { "gat" }, keys),
@@ -212,8 +197,8 @@ mod tests {
                 };
                 let keys: Vec<_> = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect();
                 assert_eq!(format!("{name} {}", keys.join(" ")), *expected, "{line:?}");
-                assert_eq!(batch.is_last, number + 1 == batches.len(), "{line:?}");
-                long.consume(&batch);
+                assert_eq!(part.is_last, number + 1 == parts.len(), "{line:?}");
+                long.consume(&part);
             }
         }
     }
@@ -221,11 +206,11 @@ mod tests {
     #[test]
     fn pieces_are_requested_one_after_the_other() {
         let pieces = ["a b c", " d  e", "f"].map(|piece| Bytes::from_static(piece.as_bytes()));
-        let mut long = LongGet { batch_keys: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
+        let mut long = LongGet { part_keys: 2, ..LongGet::of_pieces(b"get ", pieces.into()) };
         for (expected, is_last) in [("get a b", false), ("get  c", false), ("get  d  e", false), ("get f", true)] {
-            let batch = long.next_batch();
-            assert_eq!((String::from_utf8_lossy(&batch.line).trim_end(), batch.is_last), (expected, is_last));
-            long.consume(&batch);
+            let part = long.next_part();
+            assert_eq!((String::from_utf8_lossy(&part.line).trim_end(), part.is_last), (expected, is_last));
+            long.consume(&part);
         }
     }
 }

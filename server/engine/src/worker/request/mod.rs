@@ -1,23 +1,12 @@
-//! Chooses the entry point of a worker for a client's request. The server and the simulator share this choice, so that
-//! simulated faults meet the code that serves real clients.
+//! The requests that a connection passes to a worker, and the limits and the order of those in flight.
 //!
-//! ```text
-//! request                               first                   if that declines
-//! text command                          Worker::answer_batch    Worker::on_request
-//! get above the GetLimit                Worker::answer_batch    Worker::on_long_get, then shorter gets (LongGet)
-//! binary request that parse_fast takes  Worker::answer_binary   Worker::on_request
-//! binary touch                          Worker::on_binary_touch
-//! other binary request                  Worker::on_request
-//! `config get` over TLS                 Worker::on_tls_discovery
-//! extension, such as `feed`             Worker::on_extension
-//! command behind another of its key     Worker::on_queued       waits, and starts like any other
-//! value that needs a large block        Worker::on_large_request
-//! value that the node has discarded     Worker::on_rejected_value
-//! ```
+//! A connection first offers a request to the fast path, which writes the reply straight from this node's store:
+//! `Worker::answer_locally` for text commands, and `Worker::answer_binary` for the binary requests that `parse_fast`
+//! takes. Any other request goes to `Worker::start_request`, whose [`RequestOutcome`] says what has become of it. The
+//! worker never calls the connection.
 //!
-//! A connection may also offer its next commands to the fast path before it submits them. Its [`Pipeline`] decides when a
-//! request may start. This module must not know how a connection reads requests or sends replies. `worker/read/get.rs`
-//! follows a get from here.
+//! The connection's [`Pipeline`] decides when a request may start. This module must not know how a connection reads
+//! requests or sends replies. `worker/read/get.rs` follows a get from here.
 
 mod footprint;
 mod long_get;
@@ -29,7 +18,7 @@ use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
-pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
+pub use self::long_get::{GetLimit, LongGet, LongGetPart};
 pub use self::pipeline::{Pipeline, PipelineMemory, Predecessors};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::{Extension, RejectReason};
@@ -78,35 +67,24 @@ pub enum WorkerRequest<'a> {
     },
 }
 
-/// A client's connection, real or simulated, while it submits a request.
-pub trait RequestSource {
-    /// Why the connection cannot start a request now.
-    type Stall;
-
-    /// Whether the client uses the binary protocol.
-    fn is_binary(&self) -> bool;
-
-    /// Offers a command to [`Worker::answer_batch`](super::Worker::answer_batch), unless an earlier reply is pending.
-    /// Returns whether it was answered.
-    fn try_fast_path(&mut self, command: &Command<'_>) -> bool;
-
-    /// Passes a request to [`Worker::start_request`](super::Worker::start_request), and returns its result.
-    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> Result<bool, Self::Stall>;
+/// What has become of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[must_use]
+pub enum RequestOutcome {
+    /// It has its reply. After [`Worker::start_request`](super::Worker::start_request), that is the first new effect.
+    Answered,
+    /// Its response follows as an effect.
+    Started,
+    /// Nothing has happened. A long get must be split, and a queued command must wait in its connection.
+    Declined,
 }
 
 impl<'a> WorkerRequest<'a> {
-    /// Answers the request on the fast path, or else starts it. Returns false if the worker declines a long get.
+    /// Returns the command that a connection of the text protocol first offers to the fast path. That path would copy a
+    /// large value, and knows no earlier commands.
     #[inline(always)]
-    pub fn submit<S: RequestSource>(&self, source: &mut S) -> Result<bool, S::Stall> {
-        // This fast path writes replies of the text protocol, and would copy a large value.
-        if let Self::Command(command) | Self::LongGet(command) = self
-            && !source.is_binary()
-            && source.try_fast_path(command)
-        {
-            return Ok(true);
-        }
-
-        source.start_operation(self)
+    pub fn fast_path_command(&self) -> Option<&'a Command<'a>> {
+        if let Self::Command(command) | Self::LongGet(command) = self { Some(command) } else { None }
     }
 
     /// Returns what the request touches. `has_quiet_opcode` says whether it is a quiet request of the binary protocol.

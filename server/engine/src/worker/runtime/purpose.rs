@@ -11,7 +11,7 @@ use crate::state::{Counter, Counters};
 /// Why a peer was called.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
-    /// A batch of reads, in the order of the keys in the message.
+    /// Reads, in the order of the keys in the message.
     Read(KeyReadIds),
     /// A check that a replica holds the same versions as this node: the operation, and its request's number.
     Compare(OpId, u32),

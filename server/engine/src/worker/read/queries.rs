@@ -1,4 +1,4 @@
-//! Batches read queries: those to the same peer with the same options share a message.
+//! Collects read queries: those to the same peer with the same options share a message.
 //!
 //! Queries are sent at the end of the worker's step. A caller that runs many commands at once holds them back until the
 //! last one (`Worker::hold_queries`), so that each peer gets one message.
@@ -23,7 +23,7 @@ const FIRST_GROWTH_KEYS: usize = 15;
 
 /// The queries of one message.
 #[derive(Debug)]
-struct QueryBatch {
+struct QueryMessage {
     slot: Slot,
     options: ReadOptions,
     /// Whether the replica has deferred these keys before.
@@ -33,17 +33,17 @@ struct QueryBatch {
 }
 
 #[derive(Debug)]
-pub(crate) struct QueryBatches {
-    batches: Vec<QueryBatch>,
-    /// The number of keys in all batches.
+pub(crate) struct QueryMessages {
+    messages: Vec<QueryMessage>,
+    /// The number of keys in all messages.
     waiting: usize,
     held: bool,
     pub(super) history: ReadHistory,
 }
 
-impl QueryBatches {
+impl QueryMessages {
     pub(crate) fn new() -> Self {
-        Self { batches: Vec::new(), waiting: 0, held: false, history: ReadHistory::default() }
+        Self { messages: Vec::new(), waiting: 0, held: false, history: ReadHistory::default() }
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -70,26 +70,26 @@ impl QueryBatches {
     fn add(&mut self, slot: Slot, options: ReadOptions, is_retry: bool, read_id: KeyReadId, key: &Key) {
         self.waiting += 1;
 
-        // The last batch of its kind: the batches before it are full.
-        let batch = self
-            .batches
+        // The last message of its kind: the messages before it are full.
+        let message = self
+            .messages
             .iter_mut()
             .rev()
-            .find(|batch| batch.slot == slot && batch.options == options && batch.is_retry == is_retry);
+            .find(|message| message.slot == slot && message.options == options && message.is_retry == is_retry);
         let has_space =
             |keys| keys < READ_KEYS_MAX && (options.mode != ReadMode::Value || self.history.fits_reply(keys));
-        match batch.filter(|batch| has_space(batch.keys.len())) {
-            Some(batch) => {
-                if batch.keys.len() == 1 {
-                    batch.keys.reserve(FIRST_GROWTH_KEYS);
+        match message.filter(|message| has_space(message.keys.len())) {
+            Some(message) => {
+                if message.keys.len() == 1 {
+                    message.keys.reserve(FIRST_GROWTH_KEYS);
                 }
-                batch.keys.push(key.clone());
-                batch.read_ids.push(read_id);
+                message.keys.push(key.clone());
+                message.read_ids.push(read_id);
             }
             None => {
                 let read_ids = KeyReadIds::from_slice(&[read_id]);
                 let keys = ReadKeys::from_buf([key.clone()]);
-                self.batches.push(QueryBatch { slot, options, is_retry, keys, read_ids });
+                self.messages.push(QueryMessage { slot, options, is_retry, keys, read_ids });
             }
         }
     }
@@ -105,12 +105,12 @@ impl<M> Reads<M> {
         self.queries.are_due() || self.held_gets.are_due(self.queries.held)
     }
 
-    /// Sends all batches. One that cannot be sent counts as lost, which may queue queries to other replicas.
+    /// Sends all messages. One that cannot be sent counts as lost, which may queue queries to other replicas.
     pub(crate) fn send_queries(&mut self, ctx: &mut Context<'_>) {
         self.queries.waiting = 0;
-        let mut batches = std::mem::take(&mut self.queries.batches);
+        let mut messages = std::mem::take(&mut self.queries.messages);
 
-        for QueryBatch { slot, options, keys, read_ids, .. } in batches.drain(..) {
+        for QueryMessage { slot, options, keys, read_ids, .. } in messages.drain(..) {
             debug_assert_eq!(keys.len(), read_ids.len(), "results are matched to reads by position");
 
             let ReadOptions { epoch, mode, is_access, is_last_resort } = options;
@@ -123,9 +123,9 @@ impl<M> Reads<M> {
             }
         }
 
-        if self.queries.batches.is_empty() {
+        if self.queries.messages.is_empty() {
             // Reuse the allocation for the next queries.
-            self.queries.batches = batches;
+            self.queries.messages = messages;
         }
     }
 }
@@ -136,13 +136,13 @@ mod tests {
 
     use super::*;
 
-    fn sizes(queries: &QueryBatches) -> Vec<(u16, usize)> {
-        queries.batches.iter().map(|batch| (batch.slot.number(), batch.keys.len())).collect()
+    fn sizes(queries: &QueryMessages) -> Vec<(u16, usize)> {
+        queries.messages.iter().map(|message| (message.slot.number(), message.keys.len())).collect()
     }
 
     #[test]
     fn a_message_has_one_peer_and_one_set_of_options() {
-        let mut queries = QueryBatches::new();
+        let mut queries = QueryMessages::new();
         let slot = |number| Slot::new(number).unwrap();
         let options = |mode, is_access| ReadOptions { epoch: Epoch(1), mode, is_access, is_last_resort: false };
         let key = Key::copy_from(b"key").unwrap();
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
-        let mut queries = QueryBatches::new();
+        let mut queries = QueryMessages::new();
         let options = ReadOptions { epoch: Epoch(1), mode: ReadMode::Digest, is_access: true, is_last_resort: false };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
