@@ -834,15 +834,15 @@ mutant witness_counts_as_value partial_entries/a_write_with_two server/engine/sr
 mutant absent_keeper_not_replaced partial_entries/the_next_replica server/engine/src/worker/write/omission.rs \
   'ctx.accepts_writes(*slot)' \
   'ctx.topology.is_up(*slot)'
-mutant first_delete_merged_into_set merged_writes/every_pipeline server/engine/src/worker/command/write_queue.rs \
-  'if first.value_len().is_some() {' \
-  'if true {'
-mutant expired_set_merged merged_writes/every_pipeline server/engine/src/worker/command/write_queue.rs \
-  '&& !is_expired(write)' \
-  '&& (true || !is_expired(write))'
-mutant refused_set_stands_for_others merged_writes/the_writes_run server/engine/src/worker/command/mod.rs \
-  'queue.stop_merging();' \
-  'answer_merged(ctx, queue.take_ended(), &end);'
+mutant first_delete_merged_into_set merged_writes/every_pipeline server/engine/src/worker/command/merge.rs \
+  'tickets.truncate(last_delete.map_or(0, |last| last + 1));' \
+  'let _ = last_delete;'
+mutant expired_set_merged merged_writes/every_pipeline server/engine/src/worker/command/merge.rs \
+  '!is_expired(mutation) &&' \
+  '(true || !is_expired(mutation)) &&'
+mutant refused_set_stands_for_others merged_writes/the_writes_run server/engine/src/worker/command/merge.rs \
+  'MutationOutcome::TooLarge | MutationOutcome::OutOfMemory' \
+  'MutationOutcome::OutOfMemory'
 mutant gathered_keys_end_the_get comparing/a_get_with_a_remote server/engine/src/worker/read/compare.rs \
   'gets.waiting += 1;' \
   'gets.waiting += 0;'

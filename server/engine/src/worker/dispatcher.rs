@@ -49,6 +49,7 @@ impl Dispatcher {
             if let Some(write) = commands.writes.ended.pop_front() {
                 match &write.parent.requester {
                     Requester::Replay(missed) => replays.on_read_repair_ended(ctx, missed, &write.result),
+                    Requester::Merged(tickets) => commands.end_merged(ctx, tickets, &write.result),
                     _ => commands.end_write(ctx, write),
                 }
             } else if commands.writes.take_local_reply(ctx) {
@@ -62,9 +63,7 @@ impl Dispatcher {
             } else if let Some(missed) = replays.read_repairs.pop_front() {
                 let target = WriteTarget { source: WriteSource::Repair, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
-            } else if commands.has_deferred()
-                && (next_effect < ctx.effects.len() || !commands.writes.ended_batches.is_empty())
-            {
+            } else if commands.can_advance_deferred(next_effect < ctx.effects.len()) {
                 let first_effect = std::mem::replace(&mut next_effect, ctx.effects.len());
                 commands.advance_deferred(ctx, first_effect);
             } else if commands.reads.are_queries_due() {

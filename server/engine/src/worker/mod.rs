@@ -53,8 +53,8 @@ pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    Footprint, GetLimit, LongGet, LongGetPart, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors,
-    RequestOutcome, RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetPart, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, RequestOutcome,
+    RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
@@ -195,16 +195,13 @@ impl Worker {
         now: Now,
         ticket: Ticket,
         command: &Command<'_>,
-        after: &Predecessors<Ticket>,
+        after: &[Ticket],
         is_binary_touch: bool,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let mut is_queued = false;
         self.run_step(now, effects, |dispatcher, ctx| {
-            is_queued = match after {
-                Predecessors::Overwrite(oldest) => dispatcher.commands.queue_write(ctx, ticket, command, *oldest),
-                Predecessors::All(all) => dispatcher.commands.defer(ctx, ticket, command, all, is_binary_touch),
-            };
+            is_queued = dispatcher.commands.defer(ctx, ticket, command, after, is_binary_touch);
         });
 
         if is_queued && trace::is_on() {

@@ -10,11 +10,11 @@ use bytes::{Bytes, BytesMut};
 use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::worker::{
-    Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestOutcome, Worker, WorkerRequest,
+    Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, RejectReason, RequestOutcome, Worker, WorkerRequest,
     needs_large_block,
 };
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
-use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse, parse_core};
+use memring_protocol::text::{Command, ParseStep, Response, StoreVerb, TextLimits, parse, parse_core};
 
 pub(super) use self::unanswered::UnansweredRequest;
 use super::network::Coverage;
@@ -184,9 +184,9 @@ impl Iteration<'_> {
     /// Serves sets and deletes of one key that a client has sent together. The first must need another node.
     pub(super) fn receive_overwrites(&mut self, first: u64, lines: &[&str]) {
         self.receive_text(first, lines[0]);
-        let after = &Predecessors::Overwrite(Ticket { connection: self.connections.opened, sequence: 0 });
 
         for (operation, line) in (first..).zip(lines).skip(1) {
+            let after = &[Ticket { connection: self.connections.opened, sequence: 0 }];
             let frame = wire::text_request(line);
             self.open(operation);
             let command = &wire::command_of(&frame, &self.limits);
@@ -204,8 +204,8 @@ impl Iteration<'_> {
     pub(super) fn receive_pipelined(&mut self, operation: u64, request: &WorkerRequest<'_>) -> Option<Ticket> {
         self.open(operation);
         let connection = self.connections.opened;
-        if let WorkerRequest::Queued { after: Predecessors::All(earlier), .. } = request {
-            self.current().predecessors = earlier.iter().map(|ticket| ticket.connection).collect();
+        if let WorkerRequest::Queued { after, .. } = request {
+            self.current().predecessors = after.iter().map(|ticket| ticket.connection).collect();
         }
 
         let is_accepted = self.start_operation(request) != RequestOutcome::Declined;
@@ -346,8 +346,11 @@ impl Iteration<'_> {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
             WorkerRequest::Extension(_) => "on_extension",
-            WorkerRequest::Queued { after: Predecessors::Overwrite(_), .. } => "on_queued, merged",
-            WorkerRequest::Queued { .. } => "on_queued, deferred",
+            WorkerRequest::Queued {
+                command: Command::Store { verb: StoreVerb::Set, .. } | Command::Delete { .. },
+                ..
+            } => "on_queued, overwrite",
+            WorkerRequest::Queued { .. } => "on_queued, other",
             WorkerRequest::BinaryTouch(_) => "on_binary_touch",
             WorkerRequest::LongGet(_) => "on_long_get",
             WorkerRequest::Large { .. } => "on_large_request",

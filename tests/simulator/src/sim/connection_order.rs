@@ -16,7 +16,7 @@ use crate::check::connection_order::{FIRST, PairRead, SECOND, Seen, check_pair};
 
 /// What orders the two writes, and the entry point of a write that queues behind another of its key.
 pub const COVERAGE: [&str; 6] =
-    ["noreply", "flag q", "quiet opcode", "fence", "on_queued, merged", "on_queued, deferred"];
+    ["noreply", "flag q", "quiet opcode", "fence", "on_queued, overwrite", "on_queued, other"];
 
 /// Enough pairs that each seed has all kinds of them.
 const PAIRS: usize = 100;

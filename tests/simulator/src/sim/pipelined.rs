@@ -124,7 +124,8 @@ impl PipelinedClient {
         let may_start = self.pipeline.may_start(&footprint, Some(&command));
         let predecessors = if may_start { None } else { Some(self.pipeline.predecessors(&footprint, &command)?) };
 
-        let after = predecessors.as_ref().map(|earlier| earlier.map(|sequence| self.tickets[sequence as usize]));
+        let ticket_of = |sequence: &u64| self.tickets[*sequence as usize];
+        let after: Option<Vec<Ticket>> = predecessors.as_ref().map(|earlier| earlier.iter().map(ticket_of).collect());
         let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued {
             command: &command,
             after,

@@ -1,5 +1,6 @@
 //! Starts the deferred commands that are ready. Those of one key go to its leader as one write, a *batch*, because they
-//! would otherwise take a round trip each.
+//! would otherwise take a round trip each. Plain sets and deletes are merged instead (`merge.rs`), unless a batch takes
+//! more commands.
 //!
 //! A batch has what is waiting when its first command becomes ready, so no command waits for one to fill. It begins and
 //! ends with a write: a read that needs no leader must not share the deadline or the failure of one.
@@ -12,7 +13,7 @@ use memring_protocol::level::{Level, majority};
 use memring_protocol::message::{GetMutation, Mutation};
 
 use super::Commands;
-use super::deferred::{KeyOperation, Plan, Waiting};
+use super::deferred::{DeferredCommand, KeyOperation, Plan};
 use super::parent::{Requester, WriteParent};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
@@ -34,8 +35,6 @@ struct BatchBuilder<'a, 'ctx> {
     ctx: &'a Context<'ctx>,
     key: &'a Key,
     level: Level,
-    /// Whether commands for other keys are about to start, which a removal must not overtake.
-    has_others_ready: bool,
     mutations: Vec<Mutation>,
     value_bytes: usize,
     /// Whether the commands that find an item need its value. All must agree, and the first of them decides.
@@ -43,7 +42,7 @@ struct BatchBuilder<'a, 'ctx> {
 }
 
 impl Commands {
-    /// Starts or answers the commands that have waited for the end of a batch, or for the responses among the effects
+    /// Starts or answers the commands that have waited for the end of a group, or for the responses among the effects
     /// from `first_effect` on.
     #[inline(never)]
     pub(crate) fn advance_deferred(&mut self, ctx: &mut Context<'_>, first_effect: usize) {
@@ -56,11 +55,11 @@ impl Commands {
         self.deferred.release(&ctx.effects[first_effect..]);
 
         while let Some(ticket) = self.deferred.next_ready() {
-            if self.start_batch(ctx, ticket) {
+            if self.deferred.may_join_group(ticket) && self.start_group(ctx, ticket) {
                 continue;
             }
 
-            let Waiting { operation, plan, .. } = self.deferred.remove(ticket);
+            let DeferredCommand { operation, plan, .. } = self.deferred.remove(ticket);
             match plan {
                 Plan::Start | Plan::StartAlone => self.start_operation(ctx, operation),
                 Plan::Answer(result) => self.answer_operation(ctx, operation, result),
@@ -68,31 +67,37 @@ impl Commands {
         }
     }
 
-    /// Returns false, and starts nothing, if no other write can join `first`.
-    fn start_batch(&mut self, ctx: &mut Context<'_>, first: Ticket) -> bool {
+    /// Starts as many commands from `first` on as one write can stand for. Returns false if it must start alone.
+    fn start_group(&mut self, ctx: &mut Context<'_>, first: Ticket) -> bool {
+        let merged = self.mergeable_from(ctx, first);
+        let has_more = self.deferred.has_followers(merged.last().copied().unwrap_or(first));
+        if has_more && self.start_batch(ctx, first, merged.len().max(1) + 1) {
+            return true;
+        }
+
+        let is_merged = !merged.is_empty();
+        if is_merged {
+            self.start_merged(ctx, merged);
+        }
+        is_merged
+    }
+
+    /// Returns false, and starts nothing, if the batch would have fewer than `len_min` commands.
+    fn start_batch(&mut self, ctx: &mut Context<'_>, first: Ticket, len_min: usize) -> bool {
         let operation = self.deferred.operation(first);
         // Watchers must see the state before each write.
-        if operation.is_read() || !self.deferred.has_followers(first) || is_observed(ctx.shared) {
+        if operation.is_read() || is_observed(ctx.shared) {
             return false;
         }
 
         let key = operation.key();
         let level = write_level(ctx, operation);
-        let has_others_ready = self.deferred.has_ready();
-        let mut builder = BatchBuilder {
-            ctx,
-            key,
-            level,
-            has_others_ready,
-            mutations: Vec::new(),
-            value_bytes: 0,
-            wants_value: None,
-        };
-        let mut tickets = self.deferred.chain_from(first, |operation| builder.push(operation));
+        let mut builder = BatchBuilder { ctx, key, level, mutations: Vec::new(), value_bytes: 0, wants_value: None };
+        let mut tickets = self.deferred.chain_from(first, |operation, overtakes| builder.push(operation, overtakes));
 
         let last_write = tickets.iter().rposition(|ticket| !self.deferred.operation(*ticket).is_read());
         tickets.truncate(last_write.map_or(0, |last| last + 1));
-        if tickets.len() < 2 || !replicas_take_batches(ctx, key.partition()) {
+        if tickets.len() < len_min || !replicas_take_batches(ctx, key.partition()) {
             return false;
         }
 
@@ -102,8 +107,9 @@ impl Commands {
 
         let wants_value = builder.wants_value.unwrap_or(true);
         let target = WriteTarget { wants_value, ..WriteTarget::at(key.clone(), Some(level)) };
+        let deadline = self.deferred.deadline_of(ctx.mono(), &tickets);
         let parent = WriteParent { requester: Requester::Batch(tickets.into()), before: PriorState::Unknown };
-        self.writes.start(ctx, target, Mutations::Batch(mutations.into()), parent, None);
+        self.writes.start(ctx, target, Mutations::Batch(mutations.into()), parent, deadline);
         true
     }
 
@@ -120,9 +126,9 @@ impl Commands {
         }
     }
 
-    /// Counts and answers a command of a batch, as if it had been a write by itself.
+    /// Counts and answers a command of a group, as if it had been a write by itself.
     fn answer_operation(&mut self, ctx: &mut Context<'_>, operation: KeyOperation, result: WriteResult) {
-        let mutation = mutation_of(&operation).expect("the command was in a batch");
+        let mutation = mutation_of(&operation).expect("the command was in a group");
         let key = operation.key().clone();
 
         let mut gather = |ticket, with_cas, kind| {
@@ -144,7 +150,7 @@ impl Commands {
 
 impl BatchBuilder<'_, '_> {
     /// Adds the next command, and returns whether it may be in this batch.
-    fn push(&mut self, operation: &KeyOperation) -> bool {
+    fn push(&mut self, operation: &KeyOperation, would_overtake: bool) -> bool {
         let Some(mutation) = mutation_of(operation) else { return false };
         let value_len = if let Mutation::Store(store) = &mutation { store.new.value.len() } else { 0 };
         let has_space = self.mutations.len() < BATCH_MUTATIONS_MAX
@@ -157,7 +163,7 @@ impl BatchBuilder<'_, '_> {
 
         // The feed logs a batch as one change, which cannot be both a write and a delete.
         let is_held_back =
-            is_removal(&mutation, self.ctx.cluster_time()) && (self.has_others_ready || self.ctx.shared.feed.is_on());
+            is_removal(&mutation, self.ctx.cluster_time()) && (would_overtake || self.ctx.shared.feed.is_on());
 
         let is_accepted = has_space && !transfers_needlessly && !is_held_back && self.meets_level(operation, &mutation);
         if is_accepted {

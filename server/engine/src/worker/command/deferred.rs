@@ -1,10 +1,13 @@
 //! Holds the pipelined commands that wait for earlier ones of their connection, so that the connection can go on.
 //!
 //! Its [`Pipeline`](crate::worker::Pipeline) names those earlier commands. The worker holds the waiting ones, because a
-//! write that the node has read must run even if its connection is reset. `batch.rs` decides how they start.
+//! write that the node has read must run even if its connection is reset. `batch.rs` decides how they start: alone,
+//! merged, or as a batch. The commands that one write stands for are a *group*, and stay here while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use memring_cluster::mutation::is_unordered_at_one;
+use memring_cluster::now::Mono;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
 use memring_protocol::message::Mutation;
@@ -13,7 +16,7 @@ use smallvec::SmallVec;
 use super::call::MetaCall;
 use super::parent::Requester;
 use crate::effect::{Effect, Ticket};
-use crate::worker::write::{WriteResult, WriteTarget};
+use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
 type Tickets = SmallVec<[Ticket; 1]>;
 
@@ -29,43 +32,57 @@ pub(super) enum KeyOperation {
 /// What a command does once its predecessors are answered.
 #[derive(Debug)]
 pub(super) enum Plan {
-    /// It starts, in a batch if possible.
+    /// It starts, in a group if possible.
     Start,
-    /// It starts by itself, because its batch has not run.
+    /// It starts by itself, because its group has changed nothing.
     StartAlone,
-    /// Its batch has ended, and it is answered with this.
+    /// Its group has ended, and it is answered with this.
     Answer(WriteResult),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct DeferredCommands {
-    /// The commands of a batch stay here while it runs. They all wait for the first, which is not `ready` meanwhile.
-    waiting: BTreeMap<Ticket, Box<Waiting>>,
-    /// The commands that wait for each request, oldest first.
+    commands: BTreeMap<Ticket, Box<DeferredCommand>>,
+    /// The commands that are blocked by each request, oldest first.
     followers: BTreeMap<Ticket, Tickets>,
-    /// Those of `waiting` whose plan is due.
+    /// The commands that are [`State::Ready`].
     ready: BTreeSet<Ticket>,
 }
 
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct DeferredCommand {
     pub(super) operation: KeyOperation,
     pub(super) plan: Plan,
-    /// Its predecessors without a response.
-    after: Tickets,
+    state: State,
+    /// When it arrived, if it is a plain set or delete that waits for no other kind of deferred command.
+    admitted: Option<Mono>,
+}
+
+#[derive(Debug)]
+enum State {
+    /// These predecessors have no response yet.
+    Blocked(Tickets),
+    /// Its plan is due.
+    Ready,
+    /// It is being started, or it is the first of a group that runs. The others of that group are blocked by it.
+    Running,
 }
 
 impl DeferredCommands {
     #[inline]
-    pub(super) fn len(&self) -> usize {
-        self.waiting.len()
+    pub(super) fn is_empty(&self) -> bool {
+        self.commands.is_empty()
     }
 
     /// Holds an operation until all of `after`, which are in flight, have their responses.
-    pub(super) fn push(&mut self, ticket: Ticket, operation: KeyOperation, after: &[Ticket]) {
+    pub(super) fn push(&mut self, now: Mono, ticket: Ticket, operation: KeyOperation, after: &[Ticket]) {
         assert!(!after.is_empty(), "a deferred command waits for another");
 
-        self.waiting.insert(ticket, Box::new(Waiting { operation, plan: Plan::Start, after: after.into() }));
+        let has_fixed_deadline = |earlier| self.commands.get(earlier).is_none_or(|earlier| earlier.admitted.is_some());
+        let admitted = (operation.overwrite().is_some() && after.iter().all(has_fixed_deadline)).then_some(now);
+
+        let command = DeferredCommand { operation, plan: Plan::Start, state: State::Blocked(after.into()), admitted };
+        self.commands.insert(ticket, Box::new(command));
         for earlier in after {
             self.followers.entry(*earlier).or_default().push(ticket);
         }
@@ -77,47 +94,68 @@ impl DeferredCommands {
             let Effect::Respond(answered, _) = effect else { continue };
 
             for follower in self.followers.remove(answered).unwrap_or_default() {
-                let waiting = self.waiting.get_mut(&follower).expect("it waits until its last predecessor is answered");
-                waiting.after.retain(|earlier| earlier != answered);
-                if waiting.after.is_empty() {
-                    self.ready.insert(follower);
+                let State::Blocked(after) = &mut self.command_mut(follower).state else {
+                    unreachable!("a command is blocked until its last predecessor is answered")
+                };
+
+                after.retain(|earlier| earlier != answered);
+                if after.is_empty() {
+                    self.make_ready(follower);
                 }
             }
         }
     }
 
-    /// Takes the oldest command whose plan is due. The caller removes it, or starts a batch with it.
+    /// Takes the oldest command whose plan is due. The caller removes it, or starts a group with it.
     pub(super) fn next_ready(&mut self) -> Option<Ticket> {
-        self.ready.pop_first()
+        let ticket = self.ready.pop_first()?;
+        self.command_mut(ticket).state = State::Running;
+        Some(ticket)
     }
 
     pub(super) fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    pub(super) fn remove(&mut self, ticket: Ticket) -> Waiting {
-        *self.waiting.remove(&ticket).expect("a ready command is waiting")
+    pub(super) fn remove(&mut self, ticket: Ticket) -> DeferredCommand {
+        *self.commands.remove(&ticket).expect("a ready command is deferred")
+    }
+
+    /// Whether a command may be the first of a group.
+    pub(super) fn may_join_group(&self, ticket: Ticket) -> bool {
+        matches!(self.commands[&ticket].plan, Plan::Start)
     }
 
     /// Returns `first` and the next commands of its key, as long as they wait only for each other and `accepts` them.
-    pub(super) fn chain_from(&self, first: Ticket, mut accepts: impl FnMut(&KeyOperation) -> bool) -> Vec<Ticket> {
-        let key = self.waiting[&first].operation.key();
+    /// That also learns whether a command would start before an earlier one for another key, which a removal must not.
+    pub(super) fn chain_from(
+        &self,
+        first: Ticket,
+        mut accepts: impl FnMut(&KeyOperation, bool) -> bool,
+    ) -> Vec<Ticket> {
+        let key = self.operation(first).key();
         let mut chain = Vec::new();
         let mut candidates = BTreeSet::from([first]);
+        let mut would_overtake = false;
 
         while let Some(ticket) = candidates.pop_first() {
-            let Waiting { operation, plan, after } = &*self.waiting[&ticket];
+            let DeferredCommand { operation, plan, state, .. } = &*self.commands[&ticket];
             if operation.key() != key {
+                would_overtake = true;
                 continue;
             }
 
-            let is_next = after.iter().all(|earlier| chain.binary_search(earlier).is_ok());
-            if !is_next || !matches!(plan, Plan::Start) || !accepts(operation) {
+            let is_next = match state {
+                State::Blocked(after) => after.iter().all(|earlier| chain.binary_search(earlier).is_ok()),
+                State::Ready | State::Running => true,
+            };
+            if !is_next || !matches!(plan, Plan::Start) || !accepts(operation, would_overtake) {
                 break;
             }
 
             chain.push(ticket);
             candidates.extend(self.followers.get(&ticket).into_iter().flatten());
+            would_overtake |= self.has_ready();
         }
         chain
     }
@@ -127,16 +165,36 @@ impl DeferredCommands {
     }
 
     pub(super) fn operation(&self, ticket: Ticket) -> &KeyOperation {
-        &self.waiting[&ticket].operation
+        &self.commands[&ticket].operation
     }
 
-    /// Gives each command of a batch that has ended its plan, in order, and makes the first one ready.
-    pub(super) fn resume(&mut self, batch: &[Ticket], mut plan_of: impl FnMut(&KeyOperation) -> Plan) {
-        for ticket in batch {
-            let waiting = self.waiting.get_mut(ticket).expect("the commands of a batch wait for its end");
-            waiting.plan = plan_of(&waiting.operation);
+    /// Returns the deadline of a group of plain sets and deletes, whose wait counts towards their time limit. They need
+    /// few round trips however many they are. Any other group has the usual deadline.
+    pub(super) fn deadline_of(&self, now: Mono, group: &[Ticket]) -> Option<Mono> {
+        let admitted = self.commands[&group[0]].admitted?;
+        let is_fixed = group.iter().all(|ticket| self.commands[ticket].admitted.is_some());
+
+        is_fixed.then(|| deadline_after_wait(now, now.since(admitted)))
+    }
+
+    /// Gives each command of a group that has ended its plan, in order, and makes the first one ready.
+    pub(super) fn resume(&mut self, group: &[Ticket], mut plan_of: impl FnMut(&KeyOperation) -> Plan) {
+        debug_assert!(matches!(self.commands[&group[0]].state, State::Running));
+
+        for ticket in group {
+            let command = self.command_mut(*ticket);
+            command.plan = plan_of(&command.operation);
         }
-        self.ready.insert(batch[0]);
+        self.make_ready(group[0]);
+    }
+
+    fn make_ready(&mut self, ticket: Ticket) {
+        self.command_mut(ticket).state = State::Ready;
+        self.ready.insert(ticket);
+    }
+
+    fn command_mut(&mut self, ticket: Ticket) -> &mut DeferredCommand {
+        self.commands.get_mut(&ticket).expect("a command stays until it starts alone or is answered")
     }
 }
 
@@ -146,6 +204,12 @@ impl KeyOperation {
             Self::Get { key, .. } | Self::GetAndTouch { key, .. } | Self::MetaRead { key, .. } => key,
             Self::Write { target, .. } => &target.key,
         }
+    }
+
+    /// Returns the mutation of a classic `set` or `delete`, which overwrites whatever the key holds.
+    pub(super) fn overwrite(&self) -> Option<&Mutation> {
+        let Self::Write { mutation, requester: Requester::Client(_), .. } = self else { return None };
+        is_unordered_at_one(mutation).then_some(mutation)
     }
 
     /// Whether it can run without the key's leader, and has the shorter deadline of a read.

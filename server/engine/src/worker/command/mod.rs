@@ -14,13 +14,11 @@ mod feed;
 mod flush;
 mod flush_support;
 mod members;
+mod merge;
 mod meta;
 pub(crate) mod meta_answers;
 mod node_list;
 mod parent;
-mod write_queue;
-
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use memring_cluster::now::Mono;
@@ -44,7 +42,6 @@ use self::flush::{FlushOp, FlushSchedule, FlushSender};
 use self::node_list::{ListFormat, NodeListOps};
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
-use self::write_queue::{QueuedWrite, WriteQueue};
 use super::read::{KeyRead, KeyReads, ReadUnmet, Reads, ReplyShape, is_observed, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
@@ -52,7 +49,7 @@ use super::runtime::purpose::KeyReadId;
 use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
-use super::write::{EndedWrite, WriteResult, WriteTarget, Writes, deadline_after_wait};
+use super::write::{EndedWrite, WriteResult, WriteTarget, Writes};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::report::{StatusFormatter, VERSION};
@@ -62,8 +59,6 @@ use crate::state::Transport;
 pub(crate) struct Commands {
     pub(crate) reads: Reads<MetaCall>,
     pub(crate) writes: Writes<WriteParent>,
-    /// By the ticket of the write that each waits for.
-    write_queues: BTreeMap<Ticket, WriteQueue>,
     deferred: DeferredCommands,
     flushes: Ops<FlushOp>,
     sums: Ops<SumOp>,
@@ -79,7 +74,6 @@ impl Commands {
         Self {
             reads: Reads::new(),
             writes: Writes::new(),
-            write_queues: BTreeMap::new(),
             deferred: DeferredCommands::default(),
             flushes: Ops::new(Timer::Flush),
             sums: Ops::new(Timer::Sum),
@@ -139,8 +133,7 @@ impl Commands {
 
         let EndedWrite { key, mutation, parent, result: end } = write;
         match parent.requester {
-            Requester::Client(ticket) if self.write_queues.is_empty() => answer_write(ctx, ticket, &mutation, end),
-            Requester::Client(ticket) => self.answer_and_advance_queue(ctx, ticket, &mutation, end),
+            Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
             // The refusal tells the client that the old value is gone.
             Requester::Refused(ticket, _) if matches!(end, WriteResult::Unmet { .. }) => {
@@ -162,56 +155,9 @@ impl Commands {
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
-            Requester::Replay(_) | Requester::Batch(_) => debug_assert!(false, "replays and batches end elsewhere"),
-        }
-    }
-
-    /// Queues a plain set or delete behind the write `after`, which is in flight. Returns false if it must wait instead.
-    pub(crate) fn queue_write(
-        &mut self,
-        ctx: &Context<'_>,
-        ticket: Ticket,
-        command: &Command<'_>,
-        after: Ticket,
-    ) -> bool {
-        // Watchers and mirrors must see each write, and with `-M` any set may fail.
-        if is_observed(ctx.shared) || ctx.shared.feed.is_on() || !ctx.shared.settings().store.evict {
-            return false;
-        }
-
-        let Some(KeyOperation::Write { target, mutation, .. }) = key_operation(ctx, ticket, command) else {
-            return false;
-        };
-
-        let key = target.key;
-        self.write_queues.entry(after).or_default().push(QueuedWrite { ticket, admitted: ctx.mono(), key, mutation });
-        true
-    }
-
-    /// Answers a client's write and those that it stood for, and starts the next one of its queue.
-    #[inline(never)]
-    fn answer_and_advance_queue(
-        &mut self,
-        ctx: &mut Context<'_>,
-        ticket: Ticket,
-        mutation: &Mutation,
-        end: WriteResult,
-    ) {
-        let mut queue = self.write_queues.remove(&ticket).unwrap_or_default();
-
-        if !queue.has_merged() {
-            drop(queue.take_ended());
-            answer_write(ctx, ticket, mutation, end);
-        } else if matches!(end, WriteResult::Done(MutationOutcome::TooLarge | MutationOutcome::OutOfMemory)) {
-            queue.stop_merging();
-        } else {
-            answer_merged(ctx, queue.take_ended(), &end);
-        }
-
-        if let Some(QueuedWrite { ticket, admitted, key, mutation }) = queue.start_next(ctx.cluster_time()) {
-            self.write_queues.insert(ticket, queue);
-            let deadline = deadline_after_wait(ctx.mono(), ctx.mono().since(admitted));
-            self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Client(ticket), Some(deadline));
+            Requester::Replay(_) | Requester::Batch(_) | Requester::Merged(_) => {
+                debug_assert!(false, "replays and groups end elsewhere")
+            }
         }
     }
 
@@ -236,13 +182,15 @@ impl Commands {
             *wants_value = !is_binary_touch || is_observed(ctx.shared);
         }
 
-        self.deferred.push(ticket, operation, after);
+        self.deferred.push(ctx.mono(), ticket, operation, after);
         true
     }
 
+    /// Whether [`Commands::advance_deferred`] has anything to do.
     #[inline]
-    pub(crate) fn has_deferred(&self) -> bool {
-        self.deferred.len() > 0
+    pub(crate) fn can_advance_deferred(&self, has_new_effects: bool) -> bool {
+        !self.deferred.is_empty()
+            && (has_new_effects || self.deferred.has_ready() || !self.writes.ended_batches.is_empty())
     }
 
     #[inline(always)]
@@ -532,29 +480,6 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
         }
     };
     ctx.effects.push(Effect::Respond(ticket, response));
-}
-
-/// Answers writes of which only the last was carried out, with the result `end`.
-fn answer_merged(ctx: &mut Context<'_>, mut writes: impl ExactSizeIterator<Item = QueuedWrite>, end: &WriteResult) {
-    let mut previous = None;
-
-    while let Some(write) = writes.next() {
-        let end = match end {
-            WriteResult::Done(actual) => WriteResult::Done(write.outcome_after(previous.as_ref(), actual)),
-            WriteResult::Unmet { .. } => end.clone(),
-        };
-
-        // The leader has counted only the last one in its size class.
-        if let WriteResult::Done(outcome) = &end
-            && writes.len() > 0
-        {
-            let old_len = previous.as_ref().and_then(QueuedWrite::value_len);
-            ctx.tally.count_ordered(write.key.len(), &write.mutation, old_len, outcome);
-        }
-
-        answer_write(ctx, write.ticket, &write.mutation, end);
-        previous = Some(write);
-    }
 }
 
 fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> StoreMutation {

@@ -29,6 +29,8 @@ pub(crate) enum Requester {
     Refused(Ticket, RejectReason),
     /// Deferred commands of one key, in their order.
     Batch(Box<[Ticket]>),
+    /// Deferred sets and deletes of one key, of which this write is the last.
+    Merged(Box<[Ticket]>),
     /// One key of a gat.
     Gather(KeyReadId),
     /// A key of a read whose replicas differ.
@@ -43,7 +45,7 @@ impl Requester {
         match self {
             Self::Client(ticket) | Self::Refused(ticket, _) => Some(*ticket),
             Self::Meta(call) => Some(call.ticket()),
-            Self::Batch(tickets) => tickets.first().copied(),
+            Self::Batch(tickets) | Self::Merged(tickets) => tickets.first().copied(),
             Self::Gather(_) | Self::Read(_) | Self::Replay(_) => None,
         }
     }

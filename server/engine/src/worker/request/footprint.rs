@@ -20,13 +20,6 @@ pub enum Footprint {
         /// Present for a quiet write.
         quiet: Option<QuietWrite>,
     },
-    /// One key, which a plain set or delete overwrites.
-    Overwrite {
-        /// The hash of the key.
-        hash: KeyHash,
-        /// Present for a quiet write.
-        quiet: Option<QuietWrite>,
-    },
     /// No item, but the commands after it wait for those before it.
     Fence,
     /// Everything: the command runs alone.
@@ -47,12 +40,8 @@ impl Footprint {
     #[inline]
     pub(super) fn of(command: &Command<'_>, has_quiet_opcode: impl FnOnce() -> bool) -> Self {
         match command {
-            Command::Store { verb: StoreVerb::Set, key, quiet, .. } => {
-                Self::Overwrite { hash: hash_key(key), quiet: quiet.then_some(QuietWrite(CommandName::Set)) }
-            }
-            Command::Delete { key, quiet } => {
-                Self::Overwrite { hash: hash_key(key), quiet: quiet.then_some(QuietWrite(CommandName::Delete)) }
-            }
+            Command::Store { verb: StoreVerb::Set, key, quiet, .. } => Self::of_write(key, *quiet, CommandName::Set),
+            Command::Delete { key, quiet } => Self::of_write(key, *quiet, CommandName::Delete),
             Command::Version | Command::MetaNoop => Self::Fence,
             Command::Accepted { .. }
             | Command::ConfigGetCluster
@@ -79,11 +68,17 @@ impl Footprint {
         }
     }
 
+    /// A shortcut for the most frequent writes.
+    #[inline(always)]
+    fn of_write(key: &[u8], is_quiet: bool, name: CommandName) -> Self {
+        let hashes = SmallVec::from_slice(&[hash_key(key)]);
+        Self::Keys { hashes, writes: true, quiet: is_quiet.then_some(QuietWrite(name)) }
+    }
+
     #[inline]
     pub(super) fn hashes(&self) -> &[KeyHash] {
         match self {
             Self::Keys { hashes, .. } => hashes,
-            Self::Overwrite { hash, .. } => std::slice::from_ref(hash),
             Self::Nothing | Self::Fence | Self::Barrier => &[],
         }
     }
@@ -95,7 +90,7 @@ impl Footprint {
 
     #[inline]
     pub(super) fn writes(&self) -> bool {
-        matches!(self, Self::Keys { writes: true, .. } | Self::Overwrite { .. })
+        matches!(self, Self::Keys { writes: true, .. })
     }
 
     #[inline]
@@ -104,14 +99,9 @@ impl Footprint {
     }
 
     #[inline]
-    pub(super) fn overwritten_key(&self) -> Option<KeyHash> {
-        if let Self::Overwrite { hash, .. } = self { Some(*hash) } else { None }
-    }
-
-    #[inline]
     pub(super) fn quiet_write(&self) -> Option<QuietWrite> {
         match self {
-            Self::Keys { quiet, .. } | Self::Overwrite { quiet, .. } => *quiet,
+            Self::Keys { quiet, .. } => *quiet,
             Self::Nothing | Self::Fence | Self::Barrier => None,
         }
     }

@@ -19,7 +19,7 @@ use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetPart};
-pub use self::pipeline::{Pipeline, PipelineMemory, Predecessors};
+pub use self::pipeline::{Pipeline, PipelineMemory};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::{Extension, RejectReason};
 use crate::effect::Ticket;
@@ -43,7 +43,7 @@ pub enum WorkerRequest<'a> {
         /// The command.
         command: &'a Command<'a>,
         /// Those others, which have no answer yet.
-        after: &'a Predecessors<Ticket>,
+        after: &'a [Ticket],
         /// Whether it would otherwise be a [`WorkerRequest::BinaryTouch`].
         is_binary_touch: bool,
     },

@@ -8,7 +8,7 @@
 //! - a fence lies between them, or it or one of them is a barrier.
 //! - it is a delete, and one of them has not started. A delete may release a lock, so it starts in its turn.
 //!
-//! A command with one key that waits for that key is *queued* in the worker, behind its [`Predecessors`], and the
+//! A command with one key that waits for that key is *queued* in the worker, behind its *predecessors*, and the
 //! connection goes on. Any other command that must wait stops the connection.
 
 use std::collections::VecDeque;
@@ -29,25 +29,6 @@ const PIPELINE_KEYS_MAX: usize = 1024;
 /// window.
 const KEY_PREDECESSORS_MAX: usize = BATCH_MUTATIONS_MAX;
 
-/// The requests in flight that a queued command follows, by sequence number or by ticket.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Predecessors<T> {
-    /// It is a plain set or delete behind only such writes of its key, and can be merged with them. This is the oldest.
-    Overwrite(T),
-    /// It starts when all of these are answered. The last write of its key stands for the commands of that key before it.
-    All(Vec<T>),
-}
-
-impl Predecessors<u64> {
-    /// Names the same requests in another way.
-    pub fn map<T>(&self, name: impl Fn(u64) -> T) -> Predecessors<T> {
-        match self {
-            Self::Overwrite(oldest) => Predecessors::Overwrite(name(*oldest)),
-            Self::All(all) => Predecessors::All(all.iter().copied().map(name).collect()),
-        }
-    }
-}
-
 #[derive(Debug)]
 struct PipelineSlot<T, R> {
     tag: T,
@@ -55,9 +36,7 @@ struct PipelineSlot<T, R> {
     footprint: Option<Footprint>,
     reply: Option<R>,
     reply_bytes: usize,
-    /// Whether it was queued behind [`Predecessors::All`].
-    is_deferred: bool,
-    /// Whether it is among such predecessors.
+    /// Whether it is among the predecessors of a queued command.
     is_awaited: bool,
 }
 
@@ -90,7 +69,7 @@ pub struct Pipeline<T, R> {
     keys_in_flight: usize,
     /// The requests in flight that may change their keys.
     writers: usize,
-    /// The requests in flight that are awaited. While there are none, no request is deferred any more.
+    /// The requests in flight that are awaited. While there are none, no request is queued any more.
     awaited: usize,
     waiting_bytes: usize,
 }
@@ -168,7 +147,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         match footprint {
             Footprint::Nothing | Footprint::Fence => true,
             Footprint::Barrier => self.in_flight == 0,
-            Footprint::Keys { .. } | Footprint::Overwrite { .. } => {
+            Footprint::Keys { .. } => {
                 let hashes = footprint.hashes();
                 let writes = footprint.writes();
                 let fits = self.in_flight == 0 || self.keys_in_flight + hashes.len() <= PIPELINE_KEYS_MAX;
@@ -180,19 +159,18 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
     }
 
-    /// Returns what a command that may not start can be queued behind, or `None` if the connection must wait.
-    pub fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Predecessors<u64>> {
+    /// Returns the requests in flight that a command can be queued behind, or `None` if the connection must wait. The last
+    /// write of its key stands for the commands of that key before it.
+    pub fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Vec<u64>> {
         let has_space = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
         if !has_space || footprint.key_count() != 1 || self.next_reply() < self.fence_end {
             return None;
         }
 
         let starts_in_turn = removes_item(command);
-        let mut oldest = None;
         let mut of_same_key = 0;
         let mut since_last_write = Vec::new();
         let mut all = Vec::new();
-        let mut can_merge = footprint.overwritten_key().is_some();
 
         for (sequence, slot) in (self.next_reply()..).zip(&self.slots) {
             let Some(earlier) = &slot.footprint else { continue };
@@ -200,7 +178,6 @@ impl<T: Copy, R> Pipeline<T, R> {
             let holds_back = is_other_quiet_write(earlier, footprint) || (starts_in_turn && slot.is_awaited);
 
             if conflicts {
-                oldest.get_or_insert(sequence);
                 of_same_key += 1;
                 if earlier.writes() {
                     since_last_write.clear();
@@ -209,20 +186,11 @@ impl<T: Copy, R> Pipeline<T, R> {
             } else if holds_back {
                 all.push(sequence);
             }
-
-            if conflicts || holds_back {
-                can_merge &= !holds_back && !slot.is_deferred && earlier.overwritten_key().is_some();
-            }
-        }
-
-        let oldest = oldest?;
-        if can_merge {
-            return Some(Predecessors::Overwrite(oldest));
         }
 
         all.append(&mut since_last_write);
         all.sort_unstable();
-        (of_same_key <= KEY_PREDECESSORS_MAX).then_some(Predecessors::All(all))
+        (1..=KEY_PREDECESSORS_MAX).contains(&of_same_key).then_some(all)
     }
 
     /// Whether this request is in flight.
@@ -249,13 +217,10 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.push(tag, Some(footprint), None, 0)
     }
 
-    /// Records that the request that was added last is queued.
-    pub fn mark_queued(&mut self, predecessors: &Predecessors<u64>) {
-        let Predecessors::All(all) = predecessors else { return };
-        self.slots.back_mut().expect("it has been added").is_deferred = true;
-
+    /// Records that a command is queued behind these requests.
+    pub fn mark_queued(&mut self, predecessors: &[u64]) {
         let first = self.next_reply();
-        for sequence in all {
+        for sequence in predecessors {
             let slot = &mut self.slots[(sequence - first) as usize];
             self.awaited += usize::from(!slot.is_awaited);
             slot.is_awaited = true;
@@ -302,7 +267,7 @@ impl<T: Copy, R> Pipeline<T, R> {
             return false;
         }
 
-        // Only the same command has started behind a quiet write, so the newest stands for all unless some are deferred.
+        // Only the same command has started behind a quiet write, so the newest stands for all unless some are queued.
         let mut in_flight = self.slots.iter().rev().filter_map(|slot| slot.footprint.as_ref());
         let holds_back = |earlier| is_other_quiet_write(earlier, footprint);
         if self.awaited == 0 { in_flight.next().is_some_and(holds_back) } else { in_flight.any(holds_back) }
@@ -312,14 +277,7 @@ impl<T: Copy, R> Pipeline<T, R> {
     fn push(&mut self, tag: T, footprint: Option<Footprint>, reply: Option<R>, reply_bytes: usize) -> u64 {
         let sequence = self.next;
         self.next += 1;
-        self.slots.push_back(PipelineSlot {
-            tag,
-            footprint,
-            reply,
-            reply_bytes,
-            is_deferred: false,
-            is_awaited: false,
-        });
+        self.slots.push_back(PipelineSlot { tag, footprint, reply, reply_bytes, is_awaited: false });
         sequence
     }
 }
@@ -401,8 +359,7 @@ mod tests {
             predecessors.iter().for_each(|predecessors| pipeline.mark_queued(predecessors));
             decision = match predecessors {
                 _ if may_start => "starts".to_owned(),
-                Some(Predecessors::Overwrite(_)) => "queues".to_owned(),
-                Some(Predecessors::All(all)) => format!("follows {all:?}"),
+                Some(all) => format!("follows {all:?}"),
                 None => "waits".to_owned(),
             };
         }
@@ -437,14 +394,14 @@ mod tests {
     fn only_the_same_quiet_command_overlaps_a_quiet_write() {
         for (in_flight, next, expected) in [
             ("set a 0 0 1 noreply", "set b 0 0 1 noreply", "starts"),
-            ("set a 0 0 1 noreply", "set a 0 0 1 noreply", "queues"),
+            ("set a 0 0 1 noreply", "set a 0 0 1 noreply", "follows [0]"),
             ("set a 0 0 1 noreply", "set b 0 0 1", "waits"),
             ("set a 0 0 1 noreply", "delete b noreply", "waits"),
             ("set a 0 0 1 noreply", "get b", "waits"),
             ("set a 0 0 1 noreply", "config drain", "waits"),
             ("set a 0 0 1 noreply", "mn", "starts"),
             ("set a 0 0 1", "delete b noreply", "starts"),
-            ("set a 0 0 1", "delete a noreply", "queues"),
+            ("set a 0 0 1", "delete a noreply", "follows [0]"),
             ("set b 0 0 1, set a 0 0 1 noreply", "delete b", "follows [0, 1]"),
             ("set b 0 0 1, version", "delete b", "waits"),
             ("touch a 1 noreply", "touch b 2 noreply", "starts"),
