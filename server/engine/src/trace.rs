@@ -158,7 +158,7 @@ impl<'a> Tracer<'a> {
             Request::Refound(refounding) => format!("consent to re-found {} partitions", refounding.partitions.len()),
             Request::LastRun(_) => "last run".to_owned(),
             Request::Lineage(query) => format!("lineage of #{:016x}", query.token),
-            Request::Touch(..) => "keep a new expiry".to_owned(),
+            Request::Partial(_) => "keep a new expiry".to_owned(),
             Request::Values(values) => format!("take {} values", values.len()),
             Request::Estimate(_) => "note samples or the estimate of the hit ratio".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),

@@ -6,7 +6,7 @@ use memring_protocol::key_report::KeyReport;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyReply, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest,
     FlushNotice, HandedValue, MutationOutcome, PrefixReply, PrefixRequest, ReadMode, ReadResult, RecoveryRequest,
-    RefetchRequest, RequestId, TouchRequest, WriteReply,
+    RefetchRequest, RequestId, WriteReply,
 };
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
@@ -21,7 +21,7 @@ use crate::links::{LinkReport, PreVote};
 use crate::refounding::{AbsenceTimeouts, Refounding};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
-use crate::write::{Mutations, Replicate, WriteRequest};
+use crate::write::{Mutations, PartialEntry, Replicate, WriteRequest};
 
 /// The keys of a read. A single one needs no allocation.
 pub type ReadKeys = SmallVec<[Key; 1]>;
@@ -49,8 +49,8 @@ pub enum Request {
     Write(WriteRequest),
     /// Stores an entry.
     Replicate(Replicate),
-    /// Changes the expiry of an item whose value the leader has on disk. Answered like `Replicate`.
-    Touch(Box<TouchRequest>, Option<Lineage>),
+    /// Stores an entry whose value the sender has only on disk. Answered like `Replicate`.
+    Partial(Box<PartialEntry>),
     /// Requests what the receiver remembers about a key's latest versions.
     Lineage(LineageQuery),
     /// Requests the entries of some partitions.
@@ -168,7 +168,7 @@ impl Request {
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
             Self::Lineage(_) => Features::WRITE_IDS,
             Self::Links(..) | Self::PreVote(_) => Features::PARTIAL_FAILURES,
-            Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
+            Self::Partial(_) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
             Self::Refound(_) | Self::Timeouts => Features::REFOUNDINGS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,

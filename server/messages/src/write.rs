@@ -3,13 +3,13 @@
 use std::slice;
 use std::sync::Arc;
 
-use memring_protocol::entry::{Entry, EntryRef};
+use memring_protocol::entry::{Entry, EntryRef, Expiry};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::message::{Mutation, RequestId, Resend};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Slot, Stamp};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use crate::lineage::{Lineage, Retry, WriteId};
 
@@ -160,6 +160,24 @@ pub struct PartialReplicate<'a> {
     pub replicate: ReplicateRef<'a>,
     /// What has arrived of the value.
     pub value: PartialValue<'a>,
+}
+
+/// A partial entry that differs from its base only in version and expiry. Neither node reads the value, so it may be on
+/// disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PartialEntry {
+    /// The epoch of the sender's ring config.
+    pub epoch: Epoch,
+    /// The key.
+    pub key: Key,
+    /// The version that supplies the rest. A replica without it refuses, and is sent the complete entry.
+    pub base: Version,
+    /// The new version, whose ballot is also the sender's.
+    pub version: Version,
+    /// The new expiry.
+    pub expiry: Expiry,
+    /// Where the new version came from.
+    pub lineage: Option<Lineage>,
 }
 
 impl Replicate {

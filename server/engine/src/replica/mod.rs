@@ -27,13 +27,13 @@ pub(crate) mod pages;
 pub(crate) mod plausible;
 mod read;
 
-use memring_messages::{Lineage, ReplicateRef, Reply, Request};
+use memring_messages::{Lineage, PartialEntry, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{EntryRef, UnixMillis};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRequest, HandedValue, PromiseReply, Refusal,
-    Resend, TouchRequest,
+    Resend,
 };
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
@@ -90,7 +90,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
         Request::Replicate(replicate) => {
             Some(Reply::Replicate(accept_replicate(shared, topology, now, &(&replicate).into())))
         }
-        Request::Touch(request, lineage) => Some(Reply::Replicate(touch(shared, topology, now, &request, lineage))),
+        Request::Partial(partial) => Some(Reply::Replicate(accept_expiry(shared, topology, now, &partial))),
         Request::Lineage(query) => Some(Reply::Lineage(shared.lineage.records_after(Token(query.token), query.after))),
         // Peers that copy a partition send this to the control thread, which can wait for disks.
         Request::Fetch(fetch) => {
@@ -270,23 +270,17 @@ fn apply_resent(
     applied
 }
 
-/// Applies the leader's change of an item's expiry. Refuses with `Busy` unless this copy has the version `from`.
+/// Like [`accept_partial`], for an entry that only has a new expiry. It needs no disk read.
 #[cold]
-fn touch(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    request: &TouchRequest,
-    lineage: Option<Lineage>,
-) -> Acknowledgement {
-    let TouchRequest { epoch, key, from, to, expiry } = request;
+fn accept_expiry(shared: &Shared, topology: &Topology, now: UnixMillis, partial: &PartialEntry) -> Acknowledgement {
+    let PartialEntry { epoch, key, base, version, expiry, lineage } = partial;
     if let Err(refusal) = admit(topology, *epoch, key.partition()) {
         return Acknowledgement::Refused(refusal);
     }
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, key.partition()) };
 
-    note_version(shared, key.into(), to.stamp, lineage);
-    let touched = shared.store.disk_values().touch(now, key, *from, *to, *expiry);
+    note_version(shared, key.into(), version.stamp, *lineage);
+    let touched = shared.store.disk_values().touch(now, key, *base, *version, *expiry);
     let kind = if expiry.is_past(now) { ChangeKind::Delete } else { ChangeKind::Write };
     shared.feed.log(now, &Record::of_key(kind, key.as_bytes()));
 

@@ -102,7 +102,7 @@ fn is_request_within(horizon: Horizon, request: &Request) -> bool {
         Request::Control(ControlRequest::Prepare { proposals, .. }) => {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
-        Request::Touch(touch, _) => horizon.version(touch.to),
+        Request::Partial(partial) => horizon.version(partial.version),
         Request::Write(write) => {
             let is_plausible = |attempt: AttemptStamp| horizon.stamp(attempt.stamp) && horizon.ballot(attempt.ballot);
             horizon.ballot(write.above) && horizon.stamp(write.id.0) && write.stamp.is_none_or(is_plausible)

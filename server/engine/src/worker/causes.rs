@@ -43,7 +43,6 @@ impl Worker {
             | Purpose::Partial(op)
             | Purpose::Relay(op)
             | Purpose::PreVote(op)
-            | Purpose::Touch(op)
             | Purpose::Lookup(op, _)
             | Purpose::Lineage(op) => Causes::from_iter(self.cause_of_leader_write(*op)),
             _ => Causes::new(),

@@ -117,7 +117,7 @@ impl Dispatcher {
             Waiter::Read(read_id) => !self.commands.reads.is_access(*read_id),
             Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.is_access),
             Waiter::Replay(_) => true,
-            Waiter::LeaderWrite(_) | Waiter::Touch(..) => false,
+            Waiter::LeaderWrite(_) | Waiter::CompleteEntry(..) => false,
         }
     }
 
@@ -126,7 +126,7 @@ impl Dispatcher {
         match waiter {
             Waiter::Read(read_id) => self.commands.reads.on_loaded(ctx, read_id, from_disk),
             Waiter::LeaderWrite(id) => self.commands.writes.leader.on_loaded(ctx, id),
-            Waiter::Touch(id, to) => self.commands.writes.leader.send_touched(ctx, id, to),
+            Waiter::CompleteEntry(id, to) => self.commands.writes.leader.send_loaded(ctx, id, to),
             Waiter::Replay(missed) => self.replays.replay(ctx, missed, from_disk.map(|(entry, _)| entry)),
             Waiter::Peer { read, index } => replica_requests::on_loaded(ctx, read, index, key, from_disk),
         }
@@ -220,7 +220,6 @@ impl Dispatcher {
                 _ => writes.leader.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
             (Purpose::Partial(op), reply) => writes.leader.on_partial_reply(ctx, op, from, reply),
-            (Purpose::Touch(op), reply) => writes.leader.on_touch_reply(ctx, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
                 writes.leader.on_promise(ctx, partition, ballot, from, reply);
             }
@@ -248,7 +247,7 @@ impl Dispatcher {
                 self.on_leader_progress(ctx, op)
             }
             // These messages and their answers are short.
-            Purpose::Compare(..) | Purpose::Fetch(_) | Purpose::Touch(_) | Purpose::PreVote(_) => {}
+            Purpose::Compare(..) | Purpose::Fetch(_) | Purpose::PreVote(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) | Purpose::Lineage(_) => {}
         }

@@ -23,7 +23,7 @@ pub fn needs_features(message: &Message) -> bool {
         Message::Request(_, Request::Replicate(replicate)) => {
             replicate.logged_as.is_some() || replicate.lineage.is_some()
         }
-        Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
+        Message::Request(_, Request::Partial(partial)) => partial.lineage.is_some(),
         Message::Request(_, Request::Write(write)) => {
             write.source == WriteSource::Mirror || write.id != WriteId::NONE || write.stamp.is_some()
         }

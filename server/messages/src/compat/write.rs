@@ -5,7 +5,7 @@ use memring_protocol::message::{self as published, Mutation, Resend};
 use memring_protocol::version::Stamp;
 
 use crate::lineage::{Lineage, WriteId};
-use crate::write::{Mutations, Replicate, ReplicateRef, WriteRequest, WriteSource};
+use crate::write::{Mutations, PartialEntry, Replicate, ReplicateRef, WriteRequest, WriteSource};
 
 #[inline(always)]
 pub(crate) fn publish(request: &WriteRequest) -> OutgoingWrite<'_> {
@@ -83,4 +83,15 @@ pub(crate) fn interpret_borrowed<'a>(
 
     let logged_as = resend.and_then(|_| request.reported());
     ReplicateRef { epoch, fence, key, entry, resend: resend.filter(|_| logged_as.is_none()), logged_as, lineage }
+}
+
+/// A partial entry for a value on disk travels as a touch.
+pub(super) fn publish_partial(partial: PartialEntry) -> Box<published::TouchRequest> {
+    let PartialEntry { epoch, key, base, version, expiry, lineage: _ } = partial;
+    Box::new(published::TouchRequest { epoch, key, from: base, to: version, expiry })
+}
+
+pub(super) fn interpret_touch(touch: published::TouchRequest) -> Box<PartialEntry> {
+    let published::TouchRequest { epoch, key, from, to, expiry } = touch;
+    Box::new(PartialEntry { epoch, key, base: from, version: to, expiry, lineage: None })
 }

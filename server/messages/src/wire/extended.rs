@@ -27,7 +27,7 @@ pub(super) fn of_message(message: &Message, peer: Features) -> Extension {
     match message {
         Message::Request(_, Request::Write(write)) => of_write(write, peer),
         Message::Request(_, Request::Replicate(replicate)) => of_lineage(replicate.lineage, peer),
-        Message::Request(_, Request::Touch(_, lineage)) => of_lineage(*lineage, peer),
+        Message::Request(_, Request::Partial(partial)) => of_lineage(partial.lineage, peer),
         Message::Reply(_, Reply::Ordered(_, lineage)) => of_lineage(Some(*lineage), peer),
         _ => Extension::NONE,
     }
@@ -48,7 +48,7 @@ pub(super) fn complete(message: &mut Message, extension: &Extension) {
     match message {
         Message::Request(_, Request::Write(write)) => complete_write(write, extension),
         Message::Request(_, Request::Replicate(replicate)) => replicate.lineage = to_lineage(extension),
-        Message::Request(_, Request::Touch(_, lineage)) => *lineage = to_lineage(extension),
+        Message::Request(_, Request::Partial(partial)) => partial.lineage = to_lineage(extension),
         Message::Reply(_, reply) => {
             if let Reply::Write(WriteReply::Ordered(version)) = *reply
                 && let Some(lineage) = to_lineage(extension)

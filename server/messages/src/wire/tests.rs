@@ -4,7 +4,7 @@ use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, 
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::message::{ItemResult, Mutation, MutationOutcome, ReadMode, RecoveryRequest, TouchRequest};
+use memring_protocol::message::{ItemResult, Mutation, MutationOutcome, ReadMode, RecoveryRequest};
 use memring_protocol::ring::{Epoch, NodeName, RingId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
@@ -60,8 +60,9 @@ fn frame_for(peer: Features, message: &Message) -> BytesMut {
 
 #[test]
 fn an_extended_frame_is_its_numbers_and_the_body_that_the_last_release_gets() {
+    let (base, version, lineage) = (VERSION, VERSION, Some(LINEAGE));
     let touch =
-        Box::new(TouchRequest { epoch: Epoch(1), key: key(), from: VERSION, to: VERSION, expiry: Expiry::NEVER });
+        Box::new(crate::PartialEntry { epoch: Epoch(1), key: key(), base, version, expiry: Expiry::NEVER, lineage });
     let bounded = Lineage { parent: Parent::AtMost(Stamp(6)), ..LINEAGE };
 
     for (message, kinds, numbers) in [
@@ -69,7 +70,7 @@ fn an_extended_frame_is_its_numbers_and_the_body_that_the_last_release_gets() {
         (write(Some(Retry::InDoubt)), [0x42, 0x62], &[7, 1]),
         (write(Some(Retry::Ordered(VERSION))), [0x42, 0x62], &[7, 2, 8, 9]),
         (Message::Request(ID, Request::Replicate(replicate(3))), [0x43, 0x63], &[7, 6, 1]),
-        (Message::Request(ID, Request::Touch(touch, Some(LINEAGE))), [0x0d, 0x6d], &[7, 6, 1]),
+        (Message::Request(ID, Request::Partial(touch)), [0x0d, 0x6d], &[7, 6, 1]),
         (Message::Reply(ID, Reply::Ordered(VERSION, bounded)), [0xc2, 0xe2], &[7, 6, 0]),
     ] {
         let [old, mut new] = [Features::V0_3, Features::V0_4].map(|peer| frame_for(peer, &message));

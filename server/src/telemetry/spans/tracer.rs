@@ -272,7 +272,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Write(_) => "write",
         Request::Replicate(_) => REPLICATE,
         Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) | Request::FlushState(_) => "fetch",
-        Request::Touch(..) => "touch",
+        Request::Partial(_) => "touch",
         Request::Links(..) => "links",
         Request::PreVote(_) => "pre-vote",
         Request::Timeouts => "timeouts",

@@ -25,8 +25,8 @@ pub(crate) enum Waiter {
     Read(KeyReadId),
     /// A write that depends on the old value.
     LeaderWrite(OpId),
-    /// A touch, for a replica that lacks what was touched.
-    Touch(OpId, Slot),
+    /// A write, for a replica that lacks the base of its partial entry.
+    CompleteEntry(OpId, Slot),
     /// An entry for a replica that lacks it.
     Replay(MissedWrite),
     /// One of the keys of a peer's read.

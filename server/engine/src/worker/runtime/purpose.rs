@@ -31,8 +31,6 @@ pub(crate) enum Purpose {
     Replicate(OpId),
     /// The same as a partial entry, after which the replica may ask for the complete one.
     Partial(OpId),
-    /// A touch that goes without its value.
-    Touch(OpId),
     /// A request to accept this node as the partition's leader.
     Prepare(Partition, Ballot),
     /// A query, sent at this time, for the flushes that a replica knows.
@@ -94,7 +92,7 @@ impl Purpose {
         match self {
             Self::Read(_) | Self::Compare(..) | Self::PreVote(_) => true,
             Self::Lookup(..) | Self::Lineage(_) | Self::Fetch(_) | Self::FlushSync(_) => true,
-            Self::Replicate(_) | Self::Partial(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
+            Self::Replicate(_) | Self::Partial(_) | Self::Prepare(..) | Self::Replay(..) => true,
             Self::Write(_) | Self::Relay(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
             Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
         }
@@ -114,7 +112,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Compare(..) => &counters.hops_compare,
         Purpose::Lookup(..) | Purpose::Lineage(_) => &counters.hops_look,
         Purpose::Write(_) | Purpose::Relay(_) => &counters.hops_forward,
-        Purpose::Replicate(_) | Purpose::Partial(_) | Purpose::Touch(_) => &counters.hops_replicate,
+        Purpose::Replicate(_) | Purpose::Partial(_) => &counters.hops_replicate,
         Purpose::Prepare(..) | Purpose::PreVote(_) => &counters.hops_promise,
         Purpose::FlushSync(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,

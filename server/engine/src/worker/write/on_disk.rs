@@ -1,18 +1,17 @@
 //! Handles writes at the leader whose old value is only on disk.
 //!
-//! Most wait for the value. A touch changes only the stub, and is replicated as the old and the new version. A replica
-//! that cannot apply it that way gets the complete entry.
+//! Most wait for the value. A touch changes only the stub, and is replicated as a partial entry. A replica
+//! that lacks its base gets the complete entry.
 
 use std::time::Duration;
 
-use memring_messages::{Lineage, Parent, Replicate, Reply, Request};
-use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal};
+use memring_messages::{Lineage, Parent, PartialEntry, Replicate, Request};
+use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Slot, Version};
 use memring_store::ApplyOutcome;
 
 use super::apply::next_stamp;
 use super::leader::{Leader, LeaderWrite, WritePhase};
-use super::replication::TouchVersions;
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
@@ -28,8 +27,8 @@ impl Leader {
     #[cold]
     pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        if let Some(versions) = touch(ctx, write, term) {
-            return self.replicate_touch(ctx, id, versions);
+        if let Some(partial) = touch(ctx, write, term) {
+            return self.replicate_partial(ctx, id, partial);
         }
 
         let wake_at = if ctx.load(&write.request.key, Waiter::LeaderWrite(id)) {
@@ -51,28 +50,18 @@ impl Leader {
         }
     }
 
-    /// Handles a replica's reply to a touch that was sent without the value. `reply` is `None` if it was lost.
-    #[cold]
-    pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+    /// Loads the value for a replica that has refused a partial entry.
+    pub(super) fn load_and_send(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
         let Some(write) = self.writes.get(id) else { return };
 
-        match reply {
-            None => self.on_replicate_lost(ctx, id, from),
-            Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
-                self.on_acknowledgement(ctx, id, from, ack);
-            }
-            // The replica lacks the value, or refuses the request. It needs the complete entry, so load the value.
-            Some(_) => {
-                let is_loading = ctx.load(&write.request.key, Waiter::Touch(id, from));
-                if !is_loading {
-                    self.send_touched(ctx, id, from);
-                }
-            }
+        let is_loading = ctx.load(&write.request.key, Waiter::CompleteEntry(id, to));
+        if !is_loading {
+            self.send_loaded(ctx, id, to);
         }
     }
 
     /// Sends a replica the complete entry that a touch has produced, or a later one of the same term.
-    pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
+    pub(crate) fn send_loaded(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
         let Some(LeaderWrite { request, phase, .. }) = self.writes.get(id) else { return };
         let WritePhase::Replicate(replication) = phase else { return };
         let Some(touched) = replication.version() else { return };
@@ -91,7 +80,7 @@ impl Leader {
 }
 
 /// Applies a touch to the stub. Returns `None` for any other write, for a retry, or if a newer entry has turned up.
-fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVersions> {
+fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<PartialEntry> {
     let request = &write.request;
     let mutation @ &Mutation::Touch(expiry) = request.mutations.one()? else { return None };
     if request.retry.is_some() {
@@ -116,5 +105,7 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
     }
 
     ctx.tally.count_ordered(request.key.len(), mutation, Some(value_len), &MutationOutcome::Touched);
-    Some(TouchVersions { from, to, lineage })
+
+    let (epoch, key) = (ctx.topology.epoch(), request.key.clone());
+    Some(PartialEntry { epoch, key, base: from, version: to, expiry, lineage: Some(lineage) })
 }

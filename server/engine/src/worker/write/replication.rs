@@ -12,14 +12,12 @@ use std::time::Duration;
 
 use memring_cluster::now::Mono;
 use memring_cluster::quorum::{Quorum, QuorumState, Slots};
-use memring_messages::{Lineage, Mutations, Replicate, Reply, Request, WriteRequest};
+use memring_messages::{Lineage, Mutations, PartialEntry, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
-use memring_protocol::message::{
-    Acknowledgement, Mutation, MutationOutcome, Refusal, Resend, TouchRequest, WriteReply,
-};
+use memring_protocol::message::{Acknowledgement, ControlReply, MutationOutcome, Refusal, Resend, WriteReply};
 use memring_protocol::version::{Ballot, Slot, Version};
 
 use super::apply::{ChangedEntry, UnchangedEntry};
@@ -54,18 +52,10 @@ const AVERAGED_WRITES: usize = 8;
 enum Payload {
     /// The key's new entry.
     Changed(ChangedEntry),
-    /// A touch whose value is on disk.
-    Touched(Box<TouchVersions>),
+    /// The key's new entry without its value, which is on disk.
+    Partial(Box<PartialEntry>),
     /// The write changed nothing. The replicas acknowledge the term, and restore their copies if there is an entry.
     Unchanged(Option<UnchangedEntry>),
-}
-
-/// An item's version before and after a touch.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct TouchVersions {
-    pub(super) from: Version,
-    pub(super) to: Version,
-    pub(super) lineage: Lineage,
 }
 
 /// A write that this node has applied, until each other replica holds it or has a hint.
@@ -108,7 +98,7 @@ impl Replication {
     /// The version that the other replicas must hold.
     pub(super) fn version(&self) -> Option<Version> {
         match &self.payload {
-            Payload::Touched(versions) => Some(versions.to),
+            Payload::Partial(partial) => Some(partial.version),
             _ => self.entry().map(|entry| entry.version),
         }
     }
@@ -119,7 +109,7 @@ impl Replication {
             Payload::Changed(ChangedEntry { entry, .. }) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => {
                 Some(entry)
             }
-            Payload::Touched(_) | Payload::Unchanged(None) => None,
+            Payload::Partial(_) | Payload::Unchanged(None) => None,
         }
     }
 
@@ -134,7 +124,7 @@ impl Replication {
         match &self.payload {
             Payload::Changed(changed) => changed.base,
             Payload::Unchanged(Some(unchanged)) => Some(unchanged.base),
-            Payload::Touched(_) | Payload::Unchanged(None) => None,
+            Payload::Partial(_) | Payload::Unchanged(None) => None,
         }
     }
 
@@ -233,7 +223,7 @@ impl Replication {
     #[cold]
     fn keep_lineage(&self, ctx: &Context<'_>, key: &Key) {
         let lineage = match &self.payload {
-            Payload::Touched(versions) => Some(versions.lineage),
+            Payload::Partial(partial) => partial.lineage,
             _ => self.lineage(),
         };
 
@@ -341,13 +331,14 @@ impl Leader {
     }
 
     /// Sends a touch without its value, which is on disk.
-    pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, versions: TouchVersions) {
-        debug_assert!(versions.to.stamp > versions.from.stamp, "a touch gets a later stamp");
+    pub(super) fn replicate_partial(&mut self, ctx: &mut Context<'_>, id: OpId, partial: PartialEntry) {
+        debug_assert!(partial.version.stamp > partial.base.stamp, "a touch gets a later stamp");
 
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let payload = Payload::Touched(Box::new(versions));
+        let fence = Some(partial.version.ballot);
+        let payload = Payload::Partial(Box::new(partial));
         let outcome = Outcome::One(MutationOutcome::Touched);
-        let replication = Replication::new(quorum, Some(versions.to.ballot), outcome, payload);
+        let replication = Replication::new(quorum, fence, outcome, payload);
         self.send_replication(ctx, id, replication);
     }
 
@@ -381,7 +372,7 @@ impl Leader {
 
         let mut replicas = replication.quorum.replicas();
         let may_omit_value = replication.base().is_some() || ctx.shared.keepers.has_spares();
-        let is_touch = matches!(replication.payload, Payload::Touched(_));
+        let partial = if let Payload::Partial(partial) = &replication.payload { Some(partial.clone()) } else { None };
         let mut replicate = replication.build_replicate(ctx, &write.request);
         if ctx.shared.feed.is_on() {
             replication.log_in_feed(ctx, &write.request, &mut replicate);
@@ -396,8 +387,8 @@ impl Leader {
             // The timer sends the write with the new ring.
             return;
         }
-        if is_touch {
-            return self.send_touch(ctx, id, &replicas);
+        if let Some(partial) = partial {
+            return self.send_partial_only(ctx, id, &replicas, partial);
         }
         if may_omit_value {
             self.send_partial(ctx, id, &mut replicas, &replicate);
@@ -405,19 +396,22 @@ impl Leader {
         self.send_replicate(ctx, id, &replicas, stored_by, replicate);
     }
 
+    /// Sends all other replicas a partial entry for which this node has no complete one.
     #[cold]
-    fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(write) = self.writes.get(id) else { return };
-        let WritePhase::Replicate(replication) = &write.phase else { return };
-        let Payload::Touched(versions) = &replication.payload else { return };
-        let Mutations::One(Mutation::Touch(expiry)) = write.request.mutations else { return };
+    fn send_partial_only(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: OpId,
+        replicas: &[Slot],
+        mut partial: Box<PartialEntry>,
+    ) {
+        partial.epoch = ctx.topology.epoch();
 
-        let TouchVersions { from, to, lineage } = **versions;
-        let key = write.request.key.clone();
-        let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key, from, to, expiry });
         for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
             let can_answer = ctx.shared.peers.can_answer(ctx.topology, slot);
-            if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone(), Some(lineage))) {
+            if can_answer && ctx.call(slot, Purpose::Partial(id), Request::Partial(partial.clone())) {
+                ctx.counters.partial_entries.increment();
+            } else {
                 self.on_replicate_lost(ctx, id, slot);
             }
         }
@@ -469,7 +463,10 @@ impl Leader {
     /// Counts a replica's vote on a partial entry, or sends it the complete one. `reply` is `None` if it was lost.
     pub(crate) fn on_partial_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         match reply {
-            Some(Reply::Replicate(Acknowledgement::Refused(Refusal::Busy))) => self.send_complete(ctx, id, from),
+            // A release that knows no disks refuses the request itself.
+            Some(
+                Reply::Replicate(Acknowledgement::Refused(Refusal::Busy)) | Reply::Control(ControlReply::Refused(_)),
+            ) => self.send_complete(ctx, id, from),
             Some(Reply::Replicate(ack)) => self.on_acknowledgement(ctx, id, from, ack),
             _ => self.on_replicate_lost(ctx, id, from),
         }
@@ -481,6 +478,10 @@ impl Leader {
         let WritePhase::Replicate(replication) = &write.phase else { return };
 
         ctx.counters.partial_entries_refused.increment();
+        if matches!(replication.payload, Payload::Partial(_)) {
+            return self.load_and_send(ctx, id, to);
+        }
+
         let mut replicate = replication.build_replicate(ctx, &write.request);
 
         // If the key keeps changing, only its latest entry gives the replica the base of the next one.
