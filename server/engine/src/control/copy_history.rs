@@ -1,10 +1,9 @@
 //! Remembers when each of this node's copies was complete, so that it can confirm the copies of returning replicas.
 //!
-//! A returning copy's [`Provenance`] says until when the others cannot have continued without it. A copy that was rebuilt
-//! or re-founded after that must not confirm it: clients may have found items absent that it would bring back.
-//!
-//! A returning copy was saved at a graceful shutdown, or is *isolated*: its node was cut off for so long that it has
-//! stopped counting.
+//! A returning copy was saved at a graceful shutdown, or is *isolated*: its node was cut off for so long that quorums no
+//! longer include it. It is *valid until* the earliest time at which the others may have continued without it, which its
+//! [`Provenance`] calls `counted_until`. A copy that was rebuilt or re-founded after that must not confirm it: clients
+//! may have found items absent that it would bring back.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +17,14 @@ use crate::replica::delta::Denial;
 pub(super) struct CopyHistory {
     /// By partition: when the copy was last rebuilt, or took part in a re-founding.
     complete_since: Vec<UnixMillis>,
-    /// Until when each isolated copy has counted, until it is synced again or emptied.
-    isolated: BTreeMap<Partition, UnixMillis>,
+    /// A copy stays here until it is synced again or emptied.
+    isolated: BTreeMap<Partition, IsolatedCopy>,
     /// The ring that the isolated copies belong to. Its id changes if an operator forces it to continue.
     ring: RingId,
+}
+
+struct IsolatedCopy {
+    valid_until: UnixMillis,
 }
 
 impl CopyHistory {
@@ -40,7 +43,7 @@ impl CopyHistory {
 
     /// Returns `None` unless the partition's copy is isolated.
     pub(super) fn of_isolated(&self, partition: Partition) -> Option<Provenance> {
-        let counted_until = *self.isolated.get(&partition)?;
+        let counted_until = self.isolated.get(&partition)?.valid_until;
         Some(Provenance { ring: self.ring, complete_since: self.complete_since(partition), counted_until })
     }
 
@@ -48,16 +51,16 @@ impl CopyHistory {
         self.isolated.contains_key(&partition)
     }
 
-    /// Records that a copy counts, and has been complete since then.
+    /// Records that a copy is part of quorums again, and has been complete since then.
     pub(super) fn on_complete(&mut self, partition: Partition, since: UnixMillis) {
         self.isolated.remove(&partition);
         self.complete_since[partition.index()] = since;
     }
 
     /// Records that a copy takes part in a re-founding. If it is isolated, the other copies that do still confirm it.
-    pub(super) fn on_refounded(&mut self, partition: Partition, now: UnixMillis, counted_until: UnixMillis) {
+    pub(super) fn on_refounded(&mut self, partition: Partition, now: UnixMillis, valid_until: UnixMillis) {
         self.complete_since[partition.index()] = now;
-        self.isolated.entry(partition).and_modify(|until| *until = counted_until);
+        self.isolated.entry(partition).and_modify(|copy| copy.valid_until = valid_until);
     }
 
     pub(super) fn on_cleared(&mut self, partition: Partition) {
@@ -65,9 +68,9 @@ impl CopyHistory {
         self.complete_since[partition.index()] = UnixMillis(0);
     }
 
-    /// Records that a copy that was complete stops counting, because this node was long cut off.
-    pub(super) fn on_isolated(&mut self, partition: Partition, counted_until: UnixMillis) {
-        self.isolated.insert(partition, counted_until);
+    /// Records that quorums no longer include a copy that was complete, because this node was long cut off.
+    pub(super) fn on_isolated(&mut self, partition: Partition, valid_until: UnixMillis) {
+        self.isolated.insert(partition, IsolatedCopy { valid_until });
     }
 
     /// Records that the isolated copies no longer confirm those of other replicas.
@@ -76,7 +79,7 @@ impl CopyHistory {
     }
 }
 
-/// An incomplete copy may serve a returning one only if each was already complete while the other still counted.
+/// An incomplete copy may serve a returning one only if each was already complete while the other was still valid.
 pub(super) fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
     if own.ring != requester.ring || own.complete_since > requester.counted_until {
         Err(Denial::Rebuilt)

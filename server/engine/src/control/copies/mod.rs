@@ -319,7 +319,7 @@ impl LocalCopies {
     /// write that this node has acknowledged, so they confirm the copies of other returning replicas.
     pub(super) fn isolate(&mut self, now: Now, isolation: &Isolation) {
         let Some(layout) = self.shared.topology().layout().cloned() else { return };
-        let counted_until = self.counted_until(now, isolation.since());
+        let valid_until = self.valid_until(now, isolation.since());
 
         let is_affected = |replicas: &[Slot]| match isolation {
             Isolation::Ongoing { silent, .. } => {
@@ -333,7 +333,7 @@ impl LocalCopies {
         let mut count = 0;
         for partition in Partition::all().filter(|partition| is_affected(layout.replicas(*partition))) {
             if self.shared.roles.is_synced(partition) {
-                self.saved.history_mut().on_isolated(partition, counted_until);
+                self.saved.history_mut().on_isolated(partition, valid_until);
                 self.shared.roles.set_unverified(partition, true);
                 count += 1;
             }

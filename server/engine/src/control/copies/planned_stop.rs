@@ -41,7 +41,7 @@ impl LocalCopies {
         let partitions: Vec<_> = Partition::all().filter(is_saved).collect();
 
         let isolated = partitions.iter().filter_map(|saved| Some(history.of_isolated(*saved)?.counted_until));
-        let counted_until = isolated.fold(self.counted_until(now, majority_seen_at), UnixMillis::min);
+        let counted_until = isolated.fold(self.valid_until(now, majority_seen_at), UnixMillis::min);
         let complete_since = partitions.iter().map(|saved| history.complete_since(*saved)).max().unwrap_or_default();
 
         let unsaved_partitions = self.saved.unconfirmed();
@@ -66,8 +66,8 @@ impl LocalCopies {
         })
     }
 
-    /// The others may give a cut-off node up, so its copies surely counted only until it last saw a majority.
-    pub(super) fn counted_until(&self, now: Now, majority_seen_at: Mono) -> UnixMillis {
+    /// The others may continue without a cut-off node, so its copies are valid only until it last saw a majority.
+    pub(super) fn valid_until(&self, now: Now, majority_seen_at: Mono) -> UnixMillis {
         let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
         let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
         UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))

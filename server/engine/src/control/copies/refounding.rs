@@ -97,8 +97,8 @@ impl LocalCopies {
 
     /// Keeps this copy from confirming those that have stopped counting before now.
     pub(super) fn note_refounding(&mut self, now: Now, partition: Partition) {
-        let counted_until = self.counted_until(now, now.mono);
-        self.saved.history_mut().on_refounded(partition, now.cluster, counted_until);
+        let valid_until = self.valid_until(now, now.mono);
+        self.saved.history_mut().on_refounded(partition, now.cluster, valid_until);
     }
 
     /// Forgets the consents, and the requests for them, because other members are lost now.
