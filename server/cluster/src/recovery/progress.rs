@@ -91,7 +91,8 @@ pub(super) struct PartitionRecovery {
     pub(super) attempt: u64,
     /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
     pub(super) watched: Option<Arc<()>>,
-    /// The fetched entries that this node could not store.
+    /// The fetched entries that this node could not store. Their tokens are among those collected from the sources, so
+    /// the limit of those bounds them too.
     pub(super) refused: BTreeMap<Token, Version>,
     pub(super) last_entries: LastEntries,
     /// The stream with a fetch in flight.
