@@ -3,18 +3,23 @@
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::key::{Key, Partition};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::Stamp;
 
-use super::{at, item, item_of, key, store_of, version_at};
-use crate::{ApplyOutcome, KeeperRanks, Rank, RestoreOutcome, Store, ValueOrigin};
+use super::{at, config_of, item, item_of, key, version_at};
+use crate::{ApplyOutcome, Eviction, KeeperRanks, Rank, RestoreOutcome, Store, StoreConfig, ValueOrigin};
 
 const MEMORY: usize = 4 << 20;
 
 fn spare_replica() -> Store {
-    let store = store_of(MEMORY);
-    let ranks = vec![Rank { among_up: 1, among_complete: 1, among_saving: 1 }; PARTITIONS.into()].into();
+    spare_replica_with(|_| true)
+}
+
+fn spare_replica_with(is_spare: impl Fn(Partition) -> bool) -> Store {
+    let store = Store::new(StoreConfig { eviction: Eviction::Adaptive, ..config_of(MEMORY) });
+    let rank_of = |rank| Rank { among_up: rank, among_complete: rank, among_saving: rank };
+    let ranks = Partition::all().map(|partition| rank_of(is_spare(partition).into())).collect();
     let complete = [version_at(at(0)).stamp.slot()].into();
     store.spare_copies().set_keeper_ranks(KeeperRanks {
         ranks,
@@ -82,4 +87,24 @@ fn an_entry_that_arrives_after_the_flush_of_its_prefix_leaves_its_version() {
     assert_eq!(store.apply(at(2), &key, None, &item(at(0), b"v")), ApplyOutcome::Superseded);
     assert_eq!(store.version(at(2), &key, false), None);
     assert_eq!(store.stats().witnesses, 1);
+}
+
+/// A split query reads a chunk several times right after its write, which must not promote it on its keeper.
+#[test]
+fn a_full_store_reports_no_frequency_of_a_new_spare_copy() {
+    for (earlier_writes, is_reported) in [(0, true), (4 * MEMORY as u64 / 1000, false)] {
+        let store = spare_replica_with(|partition| partition.index() % 2 == 0);
+        let write =
+            |now, key: &Key| assert_eq!(store.apply(now, key, None, &item(now, &[0; 1000])), ApplyOutcome::Stored);
+        let mut keys = (0..).map(|number: u64| key(&number.to_string()));
+        (0..earlier_writes).zip(&mut keys).for_each(|(ms, key)| write(at(ms), &key));
+
+        let spare = keys.find(|key| key.partition().index() % 2 == 0).expect("half of the keys are spare");
+        let now = at(earlier_writes);
+        write(now, &spare);
+        (0..2).for_each(|_| assert!(store.get(now, &spare).is_some()));
+
+        let reports = store.replication().take_popular();
+        assert_eq!(reports.iter().any(|(_, popularity)| popularity.frequency > 0), is_reported, "{reports:?}");
+    }
 }
