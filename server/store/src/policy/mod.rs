@@ -110,7 +110,7 @@ pub struct QueuePosition {
     /// The tail's distance from the head.
     pub len: usize,
     /// Uses up to this age belong to the same job as the write, and predict little: the "correlated references" of
-    /// LRU-K and 2Q. `None` if the queue is too short to tell.
+    /// LRU-K and 2Q. `None` if the queue is too short to tell, as with large values, whose bytes lie outside it.
     pub fresh_len: Option<usize>,
 }
 
@@ -266,8 +266,7 @@ impl Policy {
             (Mode::Recency, _) => self.lifetimes.rounds_earned(kind, queue, position),
             (Mode::Frequency, _) => {
                 let grown = if queue == QueueKind::Small { self.balance.uncounted(len) } else { 0 };
-                let counts = fresh_len.is_none_or(|fresh_len| age >= fresh_len + grown);
-                frequency + u8::from(counts)
+                frequency + u8::from(age >= fresh_len.unwrap_or(0) + grown)
             }
         };
         earned.min(FREQUENCY_MAX).max(frequency)

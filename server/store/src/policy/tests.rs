@@ -276,3 +276,22 @@ fn under_lru_a_few_used_items_get_their_lifetime_in_a_scan_and_go_in_the_end() {
         assert_eq!(kept_after(6 * ITEMS), 0, "last used at {last_use}");
     }
 }
+
+/// The log of large values is too short to have a fresh part, because it holds only their heads.
+#[test]
+fn the_grown_part_of_the_small_queue_earns_nothing_in_a_short_log() {
+    let mut policy = Policy::new(Eviction::Adaptive);
+    let earned = |policy: &Policy, age| {
+        let position = QueuePosition { age, len: 1000, fresh_len: None };
+        policy.frequency_after_use(ItemUse {
+            queue: QueueKind::Small,
+            frequency: 0,
+            position,
+            kind: UseKind::FirstRead,
+        })
+    };
+    assert_eq!(earned(&policy, 1), 1);
+
+    policy.balance.reserve(MEMORY / 2, MEMORY);
+    assert_eq!([1, 850, 950].map(|age| earned(&policy, age)), [0, 0, 1]);
+}
