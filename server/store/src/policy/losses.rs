@@ -108,7 +108,8 @@ impl Losses {
     }
 
     pub(super) fn doubt_open_misses(&mut self) {
-        self.in_doubt = self.open.max(0);
+        // A resize also duplicates keys. Their surplus refills push `open` below zero, and must not hide later misses.
+        self.in_doubt = self.open - self.open_min.min(0);
     }
 
     pub(super) fn remembered(&self) -> i64 {

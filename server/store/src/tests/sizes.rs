@@ -94,8 +94,12 @@ fn mixed_sizes_gain_many_hits_of_requests_and_lose_few_of_bytes() {
 
 #[test]
 fn misses_of_a_large_batch_are_no_losses_although_its_refills_push_them_out_of_the_ghost_queue() {
+    (1..=6).for_each(refill_large_batches);
+}
+
+fn refill_large_batches(seed: u64) {
     let store = Store::new(config());
-    let mut random = SmallRng::seed_from_u64(1);
+    let mut random = SmallRng::seed_from_u64(seed);
 
     for _ in 0..300 {
         let block = random.random_range(0..16);
@@ -104,7 +108,7 @@ fn misses_of_a_large_batch_are_no_losses_although_its_refills_push_them_out_of_t
         for (key, size) in missed {
             store.apply(at(0), &key, None, &item(at(0), &vec![b'v'; size]));
         }
-        assert_eq!(store.stats().lru_pools, 0);
+        assert_eq!(store.stats().lru_pools, 0, "seed {seed}");
     }
 }
 
