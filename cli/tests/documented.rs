@@ -173,10 +173,11 @@ fn variables_in_the_pages_exist() {
     });
 }
 
-/// `server/daemon/tests/metrics.rs` and `tests/e2e/metrics.py` hold the tables of docs/metrics.md against running nodes.
+/// `server/daemon/tests/metrics.rs` and `tests/e2e/metrics.py` hold the tables of docs/reference/metrics.md against
+/// running nodes.
 #[test]
 fn metrics_in_the_pages_exist() {
-    let tables = read("docs/metrics.md") + &read("docs/mirror.md");
+    let tables = read("docs/reference/metrics.md") + &read("docs/mirror.md");
     let names: BTreeSet<&str> = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(names.contains("memring_ring_epoch"), "{names:?}");
     let rules = read("deploy/grafana/prometheus-adapter.yaml");
@@ -202,7 +203,7 @@ fn each_statistic_of_a_node_has_one_row() {
     let node = start_node(&["--replicas", "1", "--idle-timeout", "1h", "--disk", &disk]);
     let (_, stats, errors) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
     let stats: serde_json::Value = serde_json::from_str(&stats).expect(&errors);
-    let page = read("docs/statistics.md");
+    let page = read("docs/reference/statistics.md");
     let general = page.split("\n## ").find(|section| section.starts_with("General statistics")).expect("a section");
     let first_cells = general.lines().filter_map(|line| line.strip_prefix("| ")?.split('|').next());
     let listed: Vec<&str> = first_cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Writes dashboard.json, the overview of a memring cluster for Grafana 10 or newer. `--check` only reports a difference.
 
-Each panel has one entry: its type, width, title, unit and queries. docs/metrics.md lists the metrics, and tests/e2e/metrics.py
+Each panel has one entry: its type, width, title, unit and queries. docs/reference/metrics.md lists the metrics, and tests/e2e/metrics.py
 sends every query to a real cluster.
 """
 

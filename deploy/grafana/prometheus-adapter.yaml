@@ -17,7 +17,7 @@ rules:
       resources: *resources
       name: {as: memring_evictions_per_second}
       metricsQuery: sum(rate(<<.Series>>{<<.LabelMatchers>>}[2m])) by (<<.GroupBy>>)
-    # Percentage of commands that took more than 10 ms. The time must be a bucket of the histogram: see docs/metrics.md. A node
+    # Percentage of commands that took more than 10 ms. The time must be a bucket of the histogram: see docs/reference/metrics.md. A node
     # without clients has no histogram, and counts as 0.
     - seriesQuery: memring_requests_in_flight{namespace!="",pod!=""}
       resources: *resources

@@ -1,4 +1,4 @@
-"""docs/compatibility.md and commands.toml held against the tables: no command or flag is missing, no named test is made up.
+"""docs/reference/compatibility.md and commands.toml held against the tables: no command or flag is missing, no named test is made up.
 
 The page names each command, and its section "Differences on purpose" has a table: `id` | what | why. commands.toml gives each
 command and flag a test: "file.toml: name of a row", or "e2e part" for what a row cannot ask.
@@ -8,7 +8,7 @@ import os
 import re
 import tomllib
 
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "compatibility.md")
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "docs", "reference", "compatibility.md")
 INDEX = os.path.join(os.path.dirname(os.path.abspath(__file__)), "commands.toml")
 DIFFERENCES_MAX = 10
 PARTS = {"e2e text", "e2e random", "e2e semantics", "e2e files", "e2e kill"}
@@ -62,7 +62,7 @@ def check(table, report):
     wrong += lines_of_words(index, table)
     ids = lines_of_differences(cells(differences), table)
     report.check(f"commands.toml names {len(VOCABULARY) + len(WITHOUT_ROWS)} commands and flags, each with a test", wrong)
-    report.check("docs/compatibility.md names each command", unnamed_commands(page))
+    report.check("docs/reference/compatibility.md names each command", unnamed_commands(page))
     report.check("every difference on purpose has its reason there, and there are few", ids)
 
 

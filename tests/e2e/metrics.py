@@ -24,7 +24,7 @@ from cluster import HOST, Cluster, die_with_parent, is_free
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 DEPLOY = os.path.join(TOP, "deploy", "grafana")
-DOCUMENT = os.path.join(TOP, "docs", "metrics.md")
+DOCUMENT = os.path.join(TOP, "docs", "reference", "metrics.md")
 READY_SECONDS_MAX = 30
 # Rates want two scrapes in their window, whose least is Grafana's four times the interval.
 SCRAPE_SECONDS = 1
@@ -207,7 +207,7 @@ class Load:
 
 
 def documented():
-    """Type and labels by name, of every row of docs/metrics.md."""
+    """Type and labels by name, of every row of docs/reference/metrics.md."""
     rows = {}
     with open(DOCUMENT, encoding="utf-8") as file:
         for line in file:
@@ -293,7 +293,7 @@ def as_documented(nodes, report):
             told = (found.types[name], found.labels_of(name))
             if told != rows[name]:
                 violations.append(f"{name}: {told}, not {rows[name]}")
-    report.check("docs/metrics.md names exactly what there is", violations)
+    report.check("docs/reference/metrics.md names exactly what there is", violations)
     report.figure(f"{len(rows)} metrics, {len(Families(scrape(nodes[0])[2]).values)} series")
 
 

@@ -9,7 +9,7 @@ A row, below [[row]]:
   until            the answer's last bytes, for what takes the connection over: nothing can be asked behind it
   alone            nothing else may run on that server meanwhile: it touches what all connections share
   old              what memcached 1.6.18 answers where it differs; "?" where it is not asked
-  difference       memring answers otherwise on purpose: an id that docs/compatibility.md gives the reason for; then
+  difference       memring answers otherwise on purpose: an id that docs/reference/compatibility.md gives the reason for; then
   memring          is memring's answer, as a list of lines or raw, or memring_match a regular expression for it
 Marks in both texts: see masks.py.
 """

@@ -1,4 +1,4 @@
-"""Part `text`: every row of tests/text on memcached, on one node and on three; docs/compatibility.md; garbage.
+"""Part `text`: every row of tests/text on memcached, on one node and on three; docs/reference/compatibility.md; garbage.
 
 memcached is the yardstick: if it answers a row otherwise than the table says, the row is wrong.
 """

@@ -1,4 +1,4 @@
-//! `memring stats`: prints a node's statistics (docs/statistics.md).
+//! `memring stats`: prints a node's statistics (docs/reference/statistics.md).
 
 use std::process::ExitCode;
 
@@ -27,8 +27,8 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with names and values"))
         .after_help(
-            "The command takes the same arguments as memcached's stats command, including reset. docs/statistics.md\n\
-             explains each statistic.\n\n\
+            "The command takes the same arguments as memcached's stats command, including reset.\n\
+             docs/reference/statistics.md explains each statistic.\n\n\
              Examples:\n  memring stats\n  memring stats cluster --json\n  memring stats settings --server memring-0:11211",
         )
 }

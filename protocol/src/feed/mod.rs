@@ -1,7 +1,7 @@
 //! The feed of changes: the command `feed`, and its answers.
 //!
 //! Each node logs the writes that it takes part in, by [`Position`]. A reader asks for the changes after a position,
-//! and gets a [`Page`], which says for which positions it is complete. `docs/feed.md` describes the grammar.
+//! and gets a [`Page`], which says for which positions it is complete. `docs/reference/feed.md` describes the grammar.
 
 mod page;
 mod request;

@@ -1,8 +1,8 @@
 //! The cluster's decisions: quorums, reads, mutations, membership, the ring, recovery, repair and hints.
 //!
 //! Everything here is a pure state machine or value: it takes the time and an event, and returns a decision. This crate
-//! must not know stored items, the wire format, or the engine, which carries its decisions out. `docs/design.md`
-//! explains how the parts fit together.
+//! must not know stored items, the wire format, or the engine, which carries its decisions out.
+//! `docs/internals/design.md` explains how the parts fit together.
 //!
 //! | question | modules |
 //! |---|---|

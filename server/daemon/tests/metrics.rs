@@ -218,8 +218,8 @@ fn the_documents_describe_every_metric() {
         OneNode::start(Config { limits: vec![limit], disks, ..config_with(|engine| engine.namespaces = vec![share]) });
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
     let scrape = Scrape::text(&node);
-    let text =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md")).expect("the page");
+    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md"))
+        .expect("the page");
     let rows = text.lines().filter(|line| line.starts_with("| `") && !line.contains("Only with TLS.")).map(|line| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
         let labels: BTreeSet<String> = cells[2].split('`').skip(1).step_by(2).map(str::to_owned).collect();

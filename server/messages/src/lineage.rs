@@ -1,4 +1,5 @@
-//! What lets the retry of a write find out whether an earlier attempt took effect: see "Retries" in docs/design.md.
+//! What lets the retry of a write find out whether an earlier attempt took effect: see "Retries" in
+//! docs/internals/design.md.
 
 use memring_protocol::version::{Stamp, Version};
 use serde::{Deserialize, Serialize};

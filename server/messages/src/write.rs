@@ -70,7 +70,7 @@ pub enum Mutations {
     /// One command.
     One(Mutation),
     /// Several commands of one client, which the leader applies in order and in one instant. They make at most one
-    /// version. See "Batches" in docs/design.md.
+    /// version. See "Batches" in docs/internals/design.md.
     Batch(Arc<[Mutation]>),
 }
 

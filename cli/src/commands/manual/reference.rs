@@ -1,4 +1,4 @@
-//! Generates docs/options.md from the clap definitions, and keeps it current.
+//! Generates docs/reference/options.md from the clap definitions, and keeps it current.
 
 #[path = "../../../../server/daemon/src/admin/reference/page.rs"]
 mod page;

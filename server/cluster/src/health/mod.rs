@@ -1,5 +1,5 @@
 //! Judges a peer by this node's own traffic. This file has all verdicts and their limits, and "Peer health" in
-//! docs/design.md says what follows from each.
+//! docs/internals/design.md says what follows from each.
 //!
 //! Workers measure their calls. The control thread adds its pings in a [`PeerRecord`], and publishes one [`Verdict`] for
 //! all threads. Each worker has its own link to the peer, so it judges the [`Queue`] on that link itself.

@@ -1,7 +1,7 @@
 //! memring's own metrics, for which memcached has no names.
 //!
 //! Those that are also in `stats` are defined in the engine's [`OWN_STATS`], and all others in the tables here. A metric
-//! is a counter if its name ends in `_total`. docs/metrics.md is generated from both definitions.
+//! is a counter if its name ends in `_total`. docs/reference/metrics.md is generated from both definitions.
 //!
 //! The only open-ended label values are the names of ring members, rate limits and configured namespaces. A *hint* is a
 //! note that a replica has missed a write.

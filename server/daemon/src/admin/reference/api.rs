@@ -1,5 +1,5 @@
-//! Generates docs/admin-api.md from the doc comments of the structs that the admin port serializes, and compares its
-//! table of routes with the router.
+//! Generates docs/reference/admin-api.md from the doc comments of the structs that the admin port serializes, and
+//! compares its table of routes with the router.
 //!
 //! Both are read from the source text, in the layout that rustfmt gives it. An unknown type or serde attribute fails the
 //! test, and so does a field without a doc comment.

@@ -1,4 +1,4 @@
-//! Generates docs/metrics.md and docs/statistics.md.
+//! Generates docs/reference/metrics.md and docs/reference/statistics.md.
 //!
 //! A value that is both a metric and a statistic is described only as a metric. `server/daemon/tests/metrics.rs` and
 //! `cli/tests/documented.rs` compare the names on the two pages with those of a running node.
@@ -29,13 +29,15 @@ pub(in crate::admin) struct MetricDefinition {
 /// What the pages add to the help text of a metric or statistic: links, and details that are too long for a scrape.
 #[rustfmt::skip]
 const NOTES: &[(&str, &str)] = &[
-    ("memring_trace_spans_total", "Those that it rejects count as dropped. See [traces](monitoring.md#trace-a-request)."),
+    ("memring_trace_spans_total",
+        "Those that it rejects count as dropped. See [traces](../monitoring.md#trace-a-request)."),
     ("memring_requests_limited_total",
-        "`limit` says what the [rate limit](security.md#rate-limits) is for, such as `user=web`. Only with such limits."),
-    ("memring_commands_denied_total", "See [users and roles](security.md#users-and-roles)."),
+        "`limit` says what the [rate limit](../security.md#rate-limits) is for, such as `user=web`. Only with such limits."),
+    ("memring_commands_denied_total", "See [users and roles](../security.md#users-and-roles)."),
     ("memring_estimated_hit_ratio",
-        "All nodes have the same [estimate](sizing.md#would-more-memory-help), so take `max`, not `sum`."),
-    ("memring_namespace_share_bytes", "Only where a [share](sizing.md#share-the-memory-between-kinds-of-data) is set."),
+        "All nodes have the same [estimate](../sizing.md#would-more-memory-help), so take `max`, not `sum`."),
+    ("memring_namespace_share_bytes",
+        "Only where a [share](../sizing.md#share-the-memory-between-kinds-of-data) is set."),
     ("memring_hedged_reads_total", "A read is slow if it takes longer than 95 % of all reads."),
     ("memring_hedges_refused_total", "The limit is 5 % of all reads."),
     ("memring_recovery_bytes_total", "A node copies them after a start or a change of the ring."),
@@ -54,14 +56,14 @@ const NOTES: &[(&str, &str)] = &[
     ("hints_on_disk", "They need `--data-dir`."),
     ("large_bytes_in", "See [large values](compatibility.md#large-values)."),
     ("rejected_by_address", "`rejected_connections` includes them."),
-    ("requests_limited", "This is the sum over all [rate limits](security.md#rate-limits)."),
+    ("requests_limited", "This is the sum over all [rate limits](../security.md#rate-limits)."),
     ("slow_senders_closed", "See [closed connections](compatibility.md#closed-connections)."),
     ("unsent_reply_bytes",
         "A connection takes no requests while 256 KiB wait for its client. If this value is above 64 MiB and an eighth \
          of `-m`, that limit is 64 KiB."),
     ("unfinished_request_bytes", "Only requests of up to 64 KiB count."),
     ("flush_over_partitions", "`flush_over` starts such a flush. A ring has 16,384 partitions."),
-    ("flush_prefixes", "There are at most 1,024. See [flush a prefix](consistency.md#flush-a-prefix)."),
+    ("flush_prefixes", "There are at most 1,024. See [flush a prefix](../consistency.md#flush-a-prefix)."),
 ];
 
 /// `{{memring PREFIX…}}` and `{{memcached PREFIX…}}` list the metrics that no earlier table has, and whose names

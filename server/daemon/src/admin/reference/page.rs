@@ -1,4 +1,4 @@
-//! Generates a reference page from its template, and compares it with the file in docs/.
+//! Generates a reference page from its template, and compares it with the file in docs/reference/.
 //!
 //! A *template* is Markdown in which a line such as `{{fields ClusterView}}` stands for generated text. The tests of
 //! the `memring` binary include this file too.
@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 
 const UPDATE_COMMAND: &str = "UPDATE_DOCS=1 cargo test --lib --bins reference_page";
 
-/// Fails unless the page in docs/ is the result of the template `NAME.md.in`. With `UPDATE_DOCS=1`, it writes the page.
+/// Fails unless the page in docs/reference/ is the result of the template `NAME.md.in`. With `UPDATE_DOCS=1`, it writes
+/// the page.
 ///
 /// `expand` gets the words of each placeholder, and returns the text that replaces it.
 pub(super) fn check(template: &str, mut expand: impl FnMut(&[&str]) -> String) {
     let name = template.rsplit('/').next().and_then(|name| name.strip_suffix(".in")).expect("NAME.md.in");
-    let (path, text) = (top().join("docs").join(name), read(template));
+    let (path, text) = (top().join("docs/reference").join(name), read(template));
     let (title, body) = text.split_once("\n\n").expect("a title");
     let mut expected = format!(
         "{title}\n\n*This page is generated from the code and `{template}`.\nDo not edit it. `{UPDATE_COMMAND}` rewrites it.*\n\n"
@@ -29,7 +30,7 @@ pub(super) fn check(template: &str, mut expand: impl FnMut(&[&str]) -> String) {
     }
     let found = std::fs::read_to_string(path).unwrap_or_default();
     let differing = expected.lines().zip(found.lines()).find(|(expected, found)| expected != found);
-    assert!(expected == found, "docs/{name} is out of date: run {UPDATE_COMMAND}\n{differing:#?}");
+    assert!(expected == found, "docs/reference/{name} is out of date: run {UPDATE_COMMAND}\n{differing:#?}");
 }
 
 /// Returns the words of a line that is a placeholder.

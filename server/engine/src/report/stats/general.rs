@@ -1,6 +1,6 @@
 //! The plain `stats` command.
 //!
-//! The statistics of features that memring lacks are 0: docs/statistics.md lists them.
+//! The statistics of features that memring lacks are 0: docs/reference/statistics.md lists them.
 
 use memring_protocol::entry::UnixMillis;
 use memring_store::StoreStats;

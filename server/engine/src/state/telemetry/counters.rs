@@ -4,7 +4,7 @@
 //! line. A reader adds the sets up. No decision may depend on a counter, except whether a ring has had any write.
 //!
 //! A row of an `own` table below is the only definition of its statistic: `stats`, `stats cluster`, `/metrics` and
-//! docs/metrics.md follow from it. New rows go into the table of `stats memring`.
+//! docs/reference/metrics.md follow from it. New rows go into the table of `stats memring`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,6 +1,6 @@
 //! The coordinator's side of a batch: whether the replicas can take one, and what its end means for each command.
 //!
-//! Everything else treats a batch as one write, with one id and one version: see "Batches" in docs/design.md.
+//! Everything else treats a batch as one write, with one id and one version: see "Batches" in docs/internals/design.md.
 
 use memring_messages::Features;
 use memring_protocol::key::Partition;

@@ -1,4 +1,5 @@
-//! Decides at the leader what a retry does, so that its write takes effect once: see "Retries" in docs/design.md.
+//! Decides at the leader what a retry does, so that its write takes effect once: see "Retries" in
+//! docs/internals/design.md.
 
 use memring_cluster::batch::Batch;
 use memring_cluster::lineage::{Ancestor, find_ancestor};
