@@ -1,8 +1,7 @@
 //! What the pages name is there: headings behind links, flags, variables, metrics, chart values, make targets and
 //! source files.
 //!
-//! `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md. `tests/manual` runs the
-//! procedures.
+//! `tests/tests/tidy.rs` holds links to files, and the promises of the manual. `tests/manual` runs the procedures.
 
 use std::collections::BTreeSet;
 use std::process::Command;

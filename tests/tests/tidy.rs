@@ -20,6 +20,9 @@ const BANNED_MODULES: [&str; 9] = ["helper", "helpers", "util", "utils", "common
 /// The page whose list items and table rows are promises to clients.
 const PROMISES_PAGE: &str = "docs/consistency.md";
 
+/// The special cases of [`PROMISES_PAGE`]. Its list items and table rows are promises too.
+const GUARANTEES_PAGE: &str = "docs/reference/guarantees.md";
+
 /// The file that names the tests behind each of these promises.
 const PROMISES_INDEX: &str = "tests/promises.txt";
 
@@ -918,8 +921,7 @@ fn every_promise_names_a_test_and_every_test_it_names_exists() {
     let mut tests: BTreeSet<String> = rust_sources().iter().flat_map(test_names).collect();
     assert!(tests.contains("every_promise_names_a_test_and_every_test_it_names_exists"), "no test is found");
     let read = |path: &str| fs::read_to_string(top().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
-    let page = read(PROMISES_PAGE);
-    let stated = promises(&page).len();
+    let stated = promises(&read(PROMISES_PAGE)).len() + promises(&read(GUARANTEES_PAGE)).len();
     assert!(stated > 40, "only {stated} promises were seen");
 
     let index = read(PROMISES_INDEX);
@@ -1010,14 +1012,14 @@ fn promise_violations(path: &str, page: &str, index: &str, tests: &BTreeSet<Stri
     violations.extend(untested.map(|(number, ..)| format!("{PROMISES_INDEX}:{number}: the entry names no test")));
 
     // The lists and tables of other pages also hold steps and advice.
-    if path != PROMISES_PAGE {
+    if path != PROMISES_PAGE && path != GUARANTEES_PAGE {
         return violations;
     }
 
     for (number, promise) in promises(page) {
         let promise = quotable(&promise);
         if !entries.iter().any(|(_, quotation, _)| promise.contains(quotation)) {
-            violations.push(format!("{PROMISES_PAGE}:{number}: a promise that {PROMISES_INDEX} does not quote"));
+            violations.push(format!("{path}:{number}: a promise that {PROMISES_INDEX} does not quote"));
         }
     }
     violations

@@ -1,4 +1,4 @@
-//! The guarantees of level one for the sets, deletes and gets of one key (docs/consistency.md, "Level `one`").
+//! The guarantees of level one for the sets, deletes and gets of one key (docs/reference/guarantees.md).
 //!
 //! Of two acknowledged writes that are further apart than the clock error, the later one wins on all replicas. A client
 //! that stays with one node reads its own writes. Both have two exceptions: the later write has lost all its copies, or a

@@ -19,7 +19,7 @@ use super::steps::{is_error, millis, seconds};
 use crate::check::key_order::{KeyOutcome, check_keys};
 use crate::check::registers::Violation;
 
-/// The time to notice the faults, and to move leadership. docs/consistency.md states these three limits.
+/// The time to notice the faults, and to move leadership. docs/reference/guarantees.md states these three limits.
 pub const SETTLES_WITHIN: Duration = seconds(10);
 
 /// How long any request may take from then on, whether it succeeds or fails.

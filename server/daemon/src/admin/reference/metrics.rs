@@ -63,7 +63,7 @@ const NOTES: &[(&str, &str)] = &[
          of `-m`, that limit is 64 KiB."),
     ("unfinished_request_bytes", "Only requests of up to 64 KiB count."),
     ("flush_over_partitions", "`flush_over` starts such a flush. A ring has 16,384 partitions."),
-    ("flush_prefixes", "There are at most 1,024. See [flush a prefix](../consistency.md#flush-a-prefix)."),
+    ("flush_prefixes", "There are at most 1,024. See [flush a prefix](guarantees.md#flush-a-prefix)."),
 ];
 
 /// `{{memring PREFIX…}}` and `{{memcached PREFIX…}}` list the metrics that no earlier table has, and whose names
