@@ -59,7 +59,7 @@ pack_binary() {
 
   # The configuration is only an example here, so that unpacking an upgrade cannot overwrite the user's.
   install -D -m 0644 --target-directory "$work/$folder/share/doc/memring" \
-    README.md CHANGELOG.md docs/upgrading.md docs/upgrading-old-releases.md LICENSE-APACHE LICENSE-MIT deploy/systemd/memring.toml
+    README.md CHANGELOG.md docs/upgrading.md LICENSE-APACHE LICENSE-MIT deploy/systemd/memring.toml
   cp "$notices" "$work/$folder/share/doc/memring/third-party-licences.txt"
 
   tar --create --gzip --file "$1" --directory "$work" \

@@ -7,7 +7,7 @@ from pathlib import Path
 from .facts import Facts
 
 FILE = "changed-defaults.toml"
-GUIDES = ("docs/upgrading.md", "docs/upgrading-old-releases.md")
+GUIDES = ("docs/upgrading.md", "CHANGELOG.md")
 
 
 def apply(release: Path, parts: dict[str, Facts], changelog: str, guides: list[str]) -> list[str]:
@@ -51,7 +51,7 @@ def sections_through(heading: str, guides: list[str]) -> str:
     """The guides list the newest release first. The section of an older one cannot announce a later change."""
     text = ""
     for guide in guides:
-        for title, body in re.findall(r"(?ms)^## (From [^\n]+)$(.*?)(?=^## |\Z)", guide):
+        for _, title, body in re.findall(r"(?ms)^(###?) (From [^\n]+)$(.*?)(?=^\1 |^## |\Z)", guide):
             text += str(body)
             if title == heading:
                 return text

@@ -1,7 +1,7 @@
 //! Runs a ring through faults while some of its nodes have only the features of a release.
 //!
 //! Each key has one writer, or is a counter: until the last node is upgraded, a retried set or delete can undo another
-//! client's write (docs/upgrading.md).
+//! client's write ("From 0.3.0" in CHANGELOG.md).
 
 use std::time::Duration;
 
