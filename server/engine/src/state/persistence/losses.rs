@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use memring_cluster::stop_time::StopTimeError;
 
-/// The rule by which saved items were lost. docs/restarts.md has a row for each.
+/// The rule by which saved items were lost. docs/reference/restarts.md has a row for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LossCause {
     /// The last stop did not save all items.
