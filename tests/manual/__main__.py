@@ -16,7 +16,7 @@ from harness import Failure, wait_until
 from hosts import POLL_SECONDS, TOP, WAIT_SECONDS, Hosts, own_control_group
 from pages import Example, blocks, examples, sections
 
-PAGES = ["first-cluster", "settings", "moving-from-memcached", "upgrading", "scaling", "backup"]
+PAGES = ["first-cluster", "settings", "moving-from-memcached", "upgrading", "scaling", "operations"]
 SECTIONS = {heading: text for page in PAGES for heading, text in sections(TOP / f"docs/{page}.md").items()}
 FIRST_HOSTS = ["cache-1", "cache-2", "cache-3"]
 CONFIG = "/etc/memring/memring.toml"

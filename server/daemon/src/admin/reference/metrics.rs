@@ -30,7 +30,7 @@ pub(in crate::admin) struct MetricDefinition {
 #[rustfmt::skip]
 const NOTES: &[(&str, &str)] = &[
     ("memring_trace_spans_total",
-        "Those that it rejects count as dropped. See [traces](../monitoring.md#trace-a-request)."),
+        "Those that it rejects count as dropped. See [traces](monitoring.md#trace-a-request)."),
     ("memring_requests_limited_total",
         "`limit` says what the [rate limit](../security.md#rate-limits) is for, such as `user=web`. Only with such limits."),
     ("memring_commands_denied_total", "See [users and roles](../security.md#users-and-roles)."),
