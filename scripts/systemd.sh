@@ -111,7 +111,7 @@ a_mount_in_place_of_the_link_fails_as_the_manual_says() {
 
 disks_mounted_as_the_manual_says_are_used() {
   echo 'disk = ["/var/lib/memring/values:64m", "/var/lib/memring-2/values:64m"]' >>"$root/etc/memring/memring.toml"
-  sed -n '/^\[Unit\]/,/^StateDirectory/p' docs/disk.md >>"$units/memring.service"
+  sed -n '/^\[Unit\]/,/^StateDirectory/p' docs/reference/storage.md >>"$units/memring.service"
 
   inside install -d -m 0700 /var/lib/private /var/lib/private/memring{,-2} &&
     inside mount -t tmpfs -o mode=755 none /var/lib/private/memring &&

@@ -33,7 +33,7 @@ write a missed key again, so only the regular sets bring lost keys back. A kille
 {pause:.0f} s or {outage:.0f} s, each node of a rolling restart is down for {restart:.0f} s, and added nodes stay for {hold:.0f} s.
 
 memring keeps three copies, and clients reach it through one address, as with a Kubernetes Service (*service* in the charts).
-*For Loki* has the chart's values for Loki: two copies, and [one of a cold item](cold-replicas.md), so that it holds about as many items as
+*For Loki* has the chart's values for Loki: two copies, and [one of a cold item](capacity.md#cold-replicas), so that it holds about as many items as
 memcached does in the same memory.
 memcached servers do not share keys, so two of three gets would miss behind such an address. Its clients hash over the ready
 servers, which they look up every {refresh:.0f} s (*list*).

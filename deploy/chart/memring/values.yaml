@@ -48,7 +48,7 @@ copies: 3
 # -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods
 # @default -- as `copies`
 coldCopies: null
-# -- [Eviction policy](../../../docs/eviction.md): `lru`, or `adaptive` for items that can be fetched again
+# -- [Eviction policy](../../../docs/capacity.md#eviction): `lru`, or `adaptive` for items that can be fetched again
 # @default -- `lru`; `adaptive` with fewer `coldCopies`
 eviction: ""
 # -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with a unit: `512Mi`, `1.5Gi`
