@@ -176,7 +176,7 @@ fn variables_in_the_pages_exist() {
 /// running nodes.
 #[test]
 fn metrics_in_the_pages_exist() {
-    let tables = read("docs/reference/metrics.md") + &read("docs/mirror.md");
+    let tables = read("docs/reference/metrics.md") + &read("docs/reference/mirror.md");
     let names: BTreeSet<&str> = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()).collect();
     assert!(names.contains("memring_ring_epoch"), "{names:?}");
     let rules = read("deploy/grafana/prometheus-adapter.yaml");

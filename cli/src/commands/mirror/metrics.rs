@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_each_metric() {
-        let page = include_str!("../../../../docs/mirror.md");
+        let page = include_str!("../../../../docs/reference/mirror.md");
         let text = text(&Status::default());
 
         let served = text.lines().filter_map(|line| line.strip_prefix("# HELP ")?.split_once(' '));
