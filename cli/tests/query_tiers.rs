@@ -1,17 +1,15 @@
-//! The shares in docs/query-tiers.md fit the keys that Cortex, Loki, Mimir, Tempo and Thanos really use.
+//! The shares in deploy/query-tiers fit the keys that Cortex, Loki, Mimir, Tempo and Thanos really use.
 //!
 //! The keys are those of the products' own tests, or made as their sources make them.
 
 use crate::real::{capture, memring};
+use crate::repository::read;
 
-const PAGE: &str = include_str!("../../docs/query-tiers.md");
 const CHART_FOR_TEMPO: &str = include_str!("../../deploy/chart/memring/values/tempo.yaml");
 
-/// A product's example: the block of TOML that begins with a comment that names the product.
+/// A product's configuration file.
 fn example(product: &str) -> toml::Table {
-    let blocks = PAGE.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let mut blocks = blocks.filter(|block| block.starts_with(&format!("# {product}")));
-    let example = blocks.next().unwrap_or_else(|| panic!("no example for {product}"));
+    let example = read(&format!("deploy/query-tiers/{}.toml", product.to_lowercase()));
     example.parse().unwrap_or_else(|error| panic!("{product}: {error}"))
 }
 
@@ -123,6 +121,9 @@ fn the_shares_for_tempo_fit_its_keys() {
             // tempodb/backend/cache/cache.go: key, and the key of a range of a file, for any role
             ("test:00000000-0000-0000-0000-000000000123:bloom-0", None),
             ("test:00000000-0000-0000-0000-000000000123:4096:65536", None),
+            // The same through the ports with a prefix.
+            ("blooms:test:00000000-0000-0000-0000-000000000123:bloom-0", Some("blooms:")),
+            ("footers:test:00000000-0000-0000-0000-000000000123:4096:65536", Some("footers:")),
         ],
     );
 }
@@ -145,7 +146,7 @@ fn the_shares_for_thanos_fit_its_keys() {
 /// The keys of all roles are alike, and the port that a role has puts a prefix before them.
 #[test]
 fn each_port_for_tempo_has_shares_for_its_prefix() {
-    let example = example("Ports for Tempo");
+    let example = example("Tempo");
     let listen: Vec<&str> = example["listen"].as_array().expect("a list").iter().filter_map(|at| at.as_str()).collect();
     let (code, shown, error) = capture(&mut memring(&["serve", "--check", "--listen", &listen.join(",")]));
     assert!(code == Some(0) && shown.contains(&listen.join(",")), "{shown}{error}");
@@ -153,23 +154,21 @@ fn each_port_for_tempo_has_shares_for_its_prefix() {
         assert!(CHART_FOR_TEMPO.contains(&format!("port: {port}, prefix: \"{prefix}\"")), "{port}");
     }
     let of_ports: Vec<&str> = listen.iter().filter_map(|at| Some(at.split_once('/')?.1)).collect();
-    assert_eq!(prefixes("Ports for Tempo"), of_ports);
+    assert_eq!(of_ports, ["blooms:", "footers:"]);
     let key = "test:00000000-0000-0000-0000-000000000123:4096:65536";
     for prefix in of_ports {
         let whole = format!("{prefix}{key}");
-        assert!(prefixes("Ports for Tempo").iter().filter(|other| whole.starts_with(*other)).eq([prefix]));
+        assert!(prefixes("Tempo").iter().filter(|other| whole.starts_with(*other)).eq([prefix]));
     }
 }
 
 #[test]
-fn the_chart_s_values_for_tempo_have_the_shares_of_the_page() {
-    for product in ["Tempo", "Ports for Tempo"] {
-        for namespace in example(product)["namespace"].as_array().expect("namespaces") {
-            let share = |key: &str, value: &str| Some(format!("{value}: {}", namespace.get(key)?.as_str()?));
-            let share = share("memory_min", "memoryMin").or_else(|| share("memory_max", "memoryMax")).expect("a share");
-            let entry = format!("{{prefix: \"{}\", {share}}}", namespace["prefix"].as_str().expect("text"));
-            assert!(CHART_FOR_TEMPO.contains(&entry), "{entry}");
-        }
+fn the_chart_s_values_for_tempo_have_the_shares_of_its_file() {
+    for namespace in example("Tempo")["namespace"].as_array().expect("namespaces") {
+        let share = |key: &str, value: &str| Some(format!("{value}: {}", namespace.get(key)?.as_str()?));
+        let share = share("memory_min", "memoryMin").or_else(|| share("memory_max", "memoryMax")).expect("a share");
+        let entry = format!("{{prefix: \"{}\", {share}}}", namespace["prefix"].as_str().expect("text"));
+        assert!(CHART_FOR_TEMPO.contains(&entry), "{entry}");
     }
 }
 

@@ -1,4 +1,4 @@
-"""The copies, levels and shares that each product's values give a node: as in docs/query-tiers.md, also beside a user's values.
+"""The copies, levels and shares that each product's values give a node: as in deploy/query-tiers, also beside a user's values.
 
 Must not know what the products store.
 """
@@ -9,9 +9,9 @@ import tomllib
 
 import yaml
 from charts import RELEASE, run
-from tiers import BLOCK, PAGE
 
-# The flags that the manual's configuration files have as keys.
+FOLDER = "deploy/query-tiers"
+# The flags that the configuration files have as keys.
 FLAGS = ("replicas", "cold-replicas", "read", "write", "eviction", "max-item-size")
 
 ADDED_VALUES = {"added:": {"read": "all", "write": "all", "coldCopies": 2, "memoryMin": "5%"}}
@@ -20,7 +20,7 @@ ADDED_TABLE = {"read": "all", "write": "all", "cold_replicas": 2, "memory_min": 
 
 def check(report, chart):
     for values in chart.tiers():
-        expected = documented(chart, values.stem.capitalize())
+        expected = documented(chart, values.stem)
         first = next(iter(expected["namespaces"]))
         cases = {
             "alone": ({}, {}),
@@ -35,18 +35,16 @@ def check(report, chart):
             for case, (extra, tables) in cases.items():
                 wanted = expected | {"namespaces": expected["namespaces"] | tables}
                 found = rendered(chart, helm, values, extra)
-                differences = [f"{key}: {found[key]}, but {PAGE} gives {wanted[key]}" for key in wanted if found[key] != wanted[key]]
+                differences = [f"{key}: {found[key]}, but {FOLDER} gives {wanted[key]}" for key in wanted if found[key] != wanted[key]]
                 report.check(f"{values.name} {case}, Helm {helm}", differences)
 
 
 def documented(chart, product):
-    """The settings in all blocks of TOML whose first line names the product."""
-    blocks = [block for kind, block in BLOCK.findall((chart.root / PAGE).read_text()) if kind == "toml"]
-    files = [tomllib.loads(block) for block in blocks if product in block.splitlines()[0]]
+    """The settings in the product's configuration file."""
+    file = tomllib.loads((chart.root / FOLDER / f"{product}.toml").read_text())
 
-    flags = {key: str(value) for file in files for key, value in file.items() if key in FLAGS}
-    tables = [table for file in files for table in file["namespace"]]
-    return settings(flags, ",".join(address for file in files for address in file.get("listen", [])), tables)
+    flags = {key: str(value) for key, value in file.items() if key in FLAGS}
+    return settings(flags, ",".join(file.get("listen", [])), file["namespace"])
 
 
 def rendered(chart, helm, values, extra):
