@@ -21,5 +21,10 @@ def block(words):
     return found[0]
 
 
+def values_file():
+    """The values of the production set-up."""
+    return TEXT.split("## Install for production\n")[1].split("```yaml\n")[1].split("```")[0]
+
+
 def blocks_not_run():
     return [one.splitlines()[0] for one in BLOCKS if one not in taken]

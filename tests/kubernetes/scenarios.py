@@ -9,11 +9,12 @@ from datetime import datetime
 import api
 import environment
 import pools
+import readme
 from api import wait_until
 from checker import count_connections
 from harness import Admin, Host
 from registry import Phase, scenario
-from release import ADMIN_PORT, CHART, NAME, Release, ready_condition
+from release import ADMIN_PORT, CHART, NAME, SMALL, Release, ready_condition
 
 SPREAD_SECONDS = 300
 SPREAD_FAILED_SHARE_MAX = 0.005
@@ -214,6 +215,25 @@ def volumes(release):
             wait_until("the pods are ready", lambda: len(release.ready_pods()) == 3)
     with release.step("all pods deleted", outage=True):
         delete_pods(release, list(release.pods()))
+
+
+@scenario()
+def production(release: Release) -> None:
+    """The README's production set-up, its upgrade with the values file, and an uninstall that leaves no volume claim."""
+    (release.folder / "cache.yaml").write_text(readme.values_file().replace("REGISTRY", environment.registry()))
+    small = f"--set {SMALL},persistence.size=1Gi"
+
+    release.run(f"{readme.block('helm install cache deploy/chart/memring --values').strip()} {small}")
+    release.settle(3)
+    release.run_readme("memring status")
+    release.start_client()
+
+    with release.step("upgrade"):
+        release.run(f"{readme.block('--reset-then-reuse-values').strip()} {small},log.format=json")
+
+    release.run_readme("helm uninstall")
+    wait_until_gone(release, "uninstall")
+    wait_until("no volume claim is left", lambda: not release.objects("persistentvolumeclaims"))
 
 
 @scenario()
