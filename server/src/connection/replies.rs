@@ -160,6 +160,7 @@ impl Replies {
         self.output_limit = bytes;
     }
 
+    #[inline]
     pub(super) fn may_start(&self, footprint: &Footprint, command: Option<&Command<'_>>) -> bool {
         self.pipeline.may_start(footprint, command)
     }
@@ -192,6 +193,7 @@ impl Replies {
 
     /// Like [`Replies::write_direct`] for one request, which may be a part of a long get. Returns whether it was
     /// answered.
+    #[inline(always)]
     pub(super) fn write_direct_one(&mut self, part: ReplyPart, answer: impl FnOnce(&mut BytesMut) -> usize) -> bool {
         let before = self.output.len();
         let answered = self.write_direct(answer) == 1;

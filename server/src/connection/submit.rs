@@ -27,6 +27,7 @@ use crate::telemetry::usage::UsageSample;
 
 impl Connection {
     /// Like [`Self::submit`], for a request that is no long get, and so is never declined.
+    #[inline]
     pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
         let outcome = self.submit(now, part, request)?;
         debug_assert_ne!(outcome, RequestOutcome::Declined);

@@ -185,6 +185,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         }
     }
 
+    #[inline(always)]
     fn send(self: &Rc<Self>, peer: SocketAddr, push: impl FnOnce(&Outbox)) {
         // Do not dial a peer whose loss is still unreported. The machine is about to treat all its requests to that
         // peer as lost, so this one must not arrive over a new link.

@@ -472,7 +472,7 @@ impl Channel {
 
     /// Fails if a long message has stalled in either direction. A peer that sends no feature bits in time has none.
     /// Returns whether any timeout is running.
-    #[inline]
+    #[inline(always)]
     fn check_timeouts(&mut self, now: Mono) -> Result<bool, LinkError> {
         let awaits_features = self.outbox.awaits_features();
         if awaits_features && now.since(self.started) >= NEGOTIATION_TIMEOUT {

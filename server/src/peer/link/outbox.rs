@@ -366,6 +366,7 @@ impl Outbox {
 
     /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages. `may_keep` says whether
     /// an empty buffer of some capacity may stay allocated.
+    #[inline(always)]
     pub(super) fn flush(&self, socket: &mut Socket, may_keep: impl FnOnce(usize) -> bool) -> io::Result<()> {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();

@@ -32,6 +32,7 @@ use crate::runtime::machine::Machine;
 ///
 /// Whatever is queued on a link that closes is lost. A link with more than [`LINK_QUEUE_BYTES_MAX`] unsent is closed,
 /// and the request is lost with it.
+#[inline(always)] // A call would copy the message in `push`.
 pub(crate) fn send<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
@@ -39,21 +40,8 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
 ) -> bool {
     let links = &thread.links;
     let known = links.outgoing.borrow().get(&peer).cloned();
-    let outbox = match known {
-        Some(outbox) => outbox,
-        None if links.is_backing_off(peer, thread.clock.mono()) => return false,
-        None => match dial(thread, peer) {
-            Ok(outbox) => {
-                links.outgoing.borrow_mut().insert(peer, Rc::clone(&outbox));
-                outbox
-            }
-            Err(error) => {
-                links.dial_failed(peer, thread.clock.mono());
-                LinkError::Socket(error).log(peer, "outgoing");
-                return false;
-            }
-        },
-    };
+    let Some(outbox) = known.or_else(|| open_link(thread, peer)) else { return false };
+
     if outbox.short_bytes() > LINK_QUEUE_BYTES_MAX {
         // The link's task reports the loss, which covers this message, when it next runs.
         if !outbox.is_closed() {
@@ -64,6 +52,27 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
         push(&outbox);
     }
     true
+}
+
+/// Returns `None` if the peer may not be dialled yet, or dialling fails at once.
+#[cold]
+fn open_link<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> Option<Rc<Outbox>> {
+    let links = &thread.links;
+    if links.is_backing_off(peer, thread.clock.mono()) {
+        return None;
+    }
+
+    match dial(thread, peer) {
+        Ok(outbox) => {
+            links.outgoing.borrow_mut().insert(peer, Rc::clone(&outbox));
+            Some(outbox)
+        }
+        Err(error) => {
+            links.dial_failed(peer, thread.clock.mono());
+            LinkError::Socket(error).log(peer, "outgoing");
+            None
+        }
+    }
 }
 
 struct OutgoingLink<M, S> {

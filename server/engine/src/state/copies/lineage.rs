@@ -87,7 +87,7 @@ impl LineageLog {
         records
     }
 
-    #[inline]
+    #[inline(always)]
     fn push(&self, group: usize, token: Token, record: LineageRecord) {
         let mut queue = self.queue(group, token).0.lock();
         if queue.len() == self.queue_records {

@@ -323,6 +323,7 @@ impl<M> Reads<M> {
         }
     }
 
+    #[inline(always)]
     pub(super) fn start_alone(&mut self, ctx: &mut Context<'_>, get: GetRequest, read: KeyRead) {
         self.start_key_by_key(ctx, get.ticket, KeyReads::from_buf([read]), get.with_cas);
     }

@@ -71,7 +71,7 @@ impl Footprint {
     /// A shortcut for the most frequent writes.
     #[inline(always)]
     fn of_write(key: &[u8], is_quiet: bool, name: CommandName) -> Self {
-        let hashes = SmallVec::from_slice(&[hash_key(key)]);
+        let hashes = SmallVec::from_buf_and_len([hash_key(key), KeyHash(0)], 1);
         Self::Keys { hashes, writes: true, quiet: is_quiet.then_some(QuietWrite(name)) }
     }
 

@@ -105,6 +105,7 @@ impl Calls {
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
+    #[inline(always)]
     pub(crate) fn open(&mut self, now: Mono, call: PeerCall, write_bytes: u32) -> Result<RequestId, PeerCall> {
         if self.open.len() >= CALLS_MAX {
             return Err(call);

@@ -141,6 +141,7 @@ impl<T> Slab<T> {
     }
 
     /// Frees the entry of a value that was just removed.
+    #[inline]
     fn vacate(&mut self, key: SlabKey) {
         let (number, at) = Self::locate(key);
         let chunk = &mut self.chunks[number];
