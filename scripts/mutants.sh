@@ -155,8 +155,8 @@ mutant promises_hide_their_marks evictions/a_new_leader_that_missed server/store
   ' ^ shard.watermarks().eviction_mark(partition).stamp.0)' \
   ')'
 mutant late_copies_are_stored evictions/a_late_write server/store/src/shard/write.rs \
-  'None => self.watermarks.may_have_evicted(' \
-  'None => false && self.watermarks.may_have_evicted('
+  'None => self.entries.watermarks.may_have_evicted(' \
+  'None => false && self.entries.watermarks.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not server/cluster/src/voucher.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
@@ -758,10 +758,10 @@ mutant flush_forgets_colliding collisions/an_old_value_stays_gone server/store/s
   'self.table.put_witness(witness);' \
   'let _ = witness;'
 mutant late_entry_replaces_witness witness_records/a_late_write server/store/src/shard/write.rs \
-  'TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),' \
+  'TokenEntry::MaybeKeyless => self.entries.version_of_token(key.digest().token()),' \
   'TokenEntry::MaybeKeyless => None,'
 mutant evictions_not_announced witness_records/records_go_when server/store/src/shard/eviction/evict.rs \
-  'self.announce_eviction(addr);' \
+  'entries.announce_eviction(addr);' \
   ''
 mutant notice_ignores_version witness_records/a_late_notice server/store/src/shard/witness_removal.rs \
   'witness.version <= upto' \
@@ -791,7 +791,7 @@ mutant steps_have_no_budget large_partitions/a_partition_moves server/store/src/
   'self.meter.total() >= self.until' \
   'false'
 mutant dead_witnesses_stay witness_records/records_go_after server/store/src/shard/sweep.rs \
-  'self.witness_remover().sweep(ctx);' \
+  'self.entries.witness_remover().sweep(ctx);' \
   ''
 mutant witnesses_of_lost_values_stay witness_records/the_records_of_values server/store/src/shard/spares.rs \
   'search_lost_values(ranks.is_calm)' \

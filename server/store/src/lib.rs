@@ -342,7 +342,7 @@ impl Store {
     pub fn value_len(&self, key: KeyRef<'_>) -> usize {
         let shard = self.lock(key.partition());
         let table = shard.table();
-        shard.find(&key).map_or(0, |addr| table.value_len(table.record(addr)))
+        shard.entries.find(&key).map_or(0, |addr| table.value_len(table.record(addr)))
     }
 
     /// The version of a key's live record of any kind, without a copy of the value.

@@ -89,13 +89,13 @@ impl SpareCopies<'_> {
 
     /// Records that the keepers have stored a version that this node has written.
     pub fn mark_held_elsewhere(self, key: &KeyRef<'_>, version: Version) {
-        self.store.lock(key.partition()).mark_held_elsewhere(key.digest().token(), Some(version));
+        self.store.lock(key.partition()).entries.mark_held_elsewhere(key.digest().token(), Some(version));
     }
 
     /// Records that the keeper of a partition holds the entries with these tokens too.
     pub fn mark_tokens_held_elsewhere(self, partition: Partition, tokens: &[Token]) {
         let mut shard = self.store.lock(partition);
-        tokens.iter().for_each(|token| shard.mark_held_elsewhere(*token, None));
+        tokens.iter().for_each(|token| shard.entries.mark_held_elsewhere(*token, None));
     }
 
     /// Stores a witness record for an item that has an empty value in `entry`, if it is newer than the stored entry.
@@ -153,14 +153,16 @@ impl SpareCopies<'_> {
 
     /// Queues an eviction notice for an item that this node no longer has.
     pub fn announce_absence(self, token: Token, version: Version) {
-        self.store.lock(token.partition()).announce_absence(token, version);
+        self.store.lock(token.partition()).entries.announce_absence(token, version);
     }
 
     /// Queues an eviction notice for all versions below that of a token's witness record, if it has one.
     pub fn announce_outdated(self, token: Token) {
         let mut shard = self.store.lock(token.partition());
         if let Some(Witness { version, .. }) = shard.table().witnesses().get(token) {
-            shard.announce_absence(token, Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version });
+            shard
+                .entries
+                .announce_absence(token, Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version });
         }
     }
 

@@ -184,7 +184,7 @@ impl Replication<'_> {
     pub fn begin_clearing(self, partition: Partition) -> bool {
         let mut shard = self.store.lock(partition);
         shard.begin_clearing(partition);
-        shard.is_clearing(partition)
+        shard.entries.is_clearing(partition)
     }
 
     /// Removes one range of those entries, and with the last one the eviction mark. Returns whether any is left.
@@ -198,7 +198,7 @@ impl Replication<'_> {
 
     /// Whether [`Replication::clear_next`] has yet to remove entries of the partition.
     pub fn is_clearing(self, partition: Partition) -> bool {
-        self.store.lock(partition).is_clearing(partition)
+        self.store.lock(partition).entries.is_clearing(partition)
     }
 
     /// Returns the digest of each of a partition's [`BUCKETS`]. The six bits of a token that follow the partition's

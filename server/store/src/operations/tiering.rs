@@ -45,7 +45,7 @@ impl DiskValues<'_> {
         }
 
         let ctx = self.store.context(now);
-        self.store.lock(key.partition()).stubs().version(ctx, &key.into())
+        self.store.lock(key.partition()).entries.stubs().version(ctx, &key.into())
     }
 
     /// Returns a key's entry with the value that was read for it, without loading that into the store. Returns `None`
@@ -58,7 +58,7 @@ impl DiskValues<'_> {
         value: &Bytes,
     ) -> Option<(Entry, AccessInfo)> {
         let ctx = self.store.context(now);
-        self.store.lock(key.partition()).stubs().entry_from_disk(ctx, &key.into(), read.at, value)
+        self.store.lock(key.partition()).entries.stubs().entry_from_disk(ctx, &key.into(), read.at, value)
     }
 
     /// Loads the result of a disk read into memory, unless the key has a newer value. If the read failed, evicts the
@@ -89,7 +89,7 @@ impl DiskValues<'_> {
         assert!(self.store.disks.set(Arc::clone(&disks)).is_ok(), "disks are named once");
 
         for shard in &self.store.shards {
-            shard.lock().attach_disks(Arc::clone(&disks));
+            shard.lock().entries.attach_disks(Arc::clone(&disks));
         }
         disks.tiers().to_vec()
     }
@@ -108,7 +108,7 @@ impl DiskValues<'_> {
     pub fn demote_all(self, now: UnixMillis) {
         let ctx = self.store.context(now);
         for shard in &self.store.shards {
-            shard.lock().demote_all(ctx);
+            shard.lock().entries.demote_all(ctx);
         }
     }
 
@@ -116,7 +116,7 @@ impl DiskValues<'_> {
     /// finds them.
     pub fn write_out(self, now: UnixMillis, tier: &DiskTier, partition: Partition) {
         let ctx = self.store.context(now);
-        self.store.lock(partition).write_out(ctx, tier, partition);
+        self.store.lock(partition).entries.write_out(ctx, tier, partition);
     }
 
     /// Returns each pool's share of the memory, scaled to the size of a disk.
@@ -129,20 +129,20 @@ impl DiskValues<'_> {
 
     /// Returns the pool of eviction queues that a key belongs to.
     pub fn pool_of(self, key: &[u8]) -> usize {
-        self.store.shards[0].lock().pool_of(key)
+        self.store.shards[0].lock().entries.pool_of(key)
     }
 
     /// Returns the current stub of the live item whose value `stub` describes, or `None` if no item has that value.
     pub fn current_stub(self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
         let ctx = self.store.context(now);
         let key = KeyRef::new(&stub.key).ok()?;
-        self.store.lock(key.partition()).stubs().current(ctx, &key, stub)
+        self.store.lock(key.partition()).entries.stubs().current(ctx, &key, stub)
     }
 
     /// Returns whether a value was read since it was written to disk, or `None` if no stub refers to it.
     pub fn was_read(self, now: UnixMillis, stub: &Stub) -> Option<bool> {
         let key = KeyRef::new(&stub.key).ok()?;
-        self.store.with_shard(now, key.partition(), |shard, ctx| shard.stubs().was_read(ctx, &key, stub.at))
+        self.store.with_shard(now, key.partition(), |shard, ctx| shard.entries.stubs().was_read(ctx, &key, stub.at))
     }
 
     /// Rewrites a value whose segment is being cleaned. Without the value, or without free space, its item is evicted.

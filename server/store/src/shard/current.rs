@@ -58,14 +58,14 @@ impl CurrentEntry<'_> {
         }
 
         let addr = self.addr?;
-        let is_dead = self.ctx.is_dead(self.shard.record(addr));
+        let is_dead = self.ctx.is_dead(self.shard.entries.record(addr));
         self.found_dead.set(is_dead);
-        (!is_dead).then(|| self.shard.table.entry(addr))
+        (!is_dead).then(|| self.shard.entries.table.entry(addr))
     }
 
     /// Returns whether it is a live item whose value is only on disk.
     pub fn is_on_disk_only(&self) -> bool {
-        let record = self.addr.map(|addr| self.shard.record(addr));
+        let record = self.addr.map(|addr| self.shard.entries.record(addr));
         record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
     }
 
@@ -76,24 +76,24 @@ impl CurrentEntry<'_> {
 
     /// Returns a mark that covers every version that was evicted from the key's partition.
     pub fn eviction_mark(&self) -> EvictionMark {
-        self.shard.watermarks.eviction_mark(self.partition)
+        self.shard.entries.watermarks.eviction_mark(self.partition)
     }
 
     /// Whether the key is absent, and may have had this version or a newer one.
     pub fn may_have_evicted(&self, version: Version) -> bool {
-        self.version.is_none() && self.shard.watermarks.may_have_evicted(self.partition, version)
+        self.version.is_none() && self.shard.entries.watermarks.may_have_evicted(self.partition, version)
     }
 
     /// Returns whether and when the entry was read.
     pub fn seen(&self) -> AccessInfo {
-        let record = self.addr.map(|addr| self.shard.record(addr));
+        let record = self.addr.map(|addr| self.shard.entries.record(addr));
         record.map_or(AccessInfo::default(), |record| record.seen(self.ctx.now))
     }
 
     /// Returns the ballot of the newest leader that the key's partition has promised to follow. No stored version
     /// has a higher one.
     pub fn promised(&self) -> Ballot {
-        self.shard.table.index().promised(self.partition)
+        self.shard.entries.table.index().promised(self.partition)
     }
 
     /// Returns the highest ballot that a majority is known to have promised: this replica has stored an entry of that
@@ -127,14 +127,14 @@ impl CurrentEntry<'_> {
 impl Shard {
     #[inline(always)]
     pub(crate) fn current_entry<'a>(&'a self, ctx: AccessContext<'a>, key: &KeyRef<'_>) -> CurrentEntry<'a> {
-        let located = self.locate(key);
+        let located = self.entries.locate(key);
         let addr = located.addr();
-        let keyless = if let TokenEntry::MaybeKeyless = located { self.keyless_entry(ctx, key) } else { None };
+        let keyless = if let TokenEntry::MaybeKeyless = located { self.entries.keyless_entry(ctx, key) } else { None };
 
         CurrentEntry {
             shard: self,
             addr,
-            version: addr.map(|addr| self.version(addr)).or(keyless.map(|keyless| keyless.version)),
+            version: addr.map(|addr| self.entries.version(addr)).or(keyless.map(|keyless| keyless.version)),
             keyless: keyless.map(|keyless| keyless.role),
             partition: key.partition(),
             ctx,
@@ -155,7 +155,7 @@ impl Shard {
         let Observation { addr, version, found_dead, interest } = observation;
         let stored = addr.zip(version).map(|(addr, version)| StoredRecord { addr, version });
         if found_dead && let Some(stored) = stored {
-            self.counters.count_dead(&self.table, ctx, stored.addr);
+            self.entries.counters.count_dead(&self.entries.table, ctx, stored.addr);
         }
 
         match (interest, stored) {
@@ -177,7 +177,7 @@ impl Shard {
         };
         assert!(Some(entry.version) > version, "a new version is above the one it replaces");
         if stored.is_none() && version.is_some() {
-            self.discard_colliding(key);
+            self.entries.discard_colliding(key);
         }
 
         let kind = if matches!(change, EntryChange::Amend { .. }) { WriteKind::Amend } else { WriteKind::Replace };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Partition;
 
-use super::Shard;
+use super::entries::Entries;
 use crate::disk::{DiskAddr, DiskTier, Disks, Extent, WriteReason, WriteStream};
 use crate::records::{AccessContext, Addr, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, second_of};
 use crate::scan::TokenRange;
@@ -22,7 +22,7 @@ const STUB_GARBAGE_DIVISOR: usize = 32;
 /// The most stubs that move when one is added or removed: enough to pass two removed ones.
 pub(super) const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
 
-impl Shard {
+impl Entries {
     pub(crate) fn attach_disks(&mut self, disks: Arc<Disks>) {
         self.table.attach_disks(disks);
     }

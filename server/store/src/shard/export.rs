@@ -71,11 +71,11 @@ impl Shard {
     /// Returns the segments that a pass visits, oldest first within each queue.
     pub(crate) fn segments_of(&self, pass: ExportPass) -> Vec<u32> {
         let mut numbers = Vec::new();
-        for queue in self.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
-            let mut number = self.table.log(queue).newest_segment();
+        for queue in self.entries.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
+            let mut number = self.entries.table.log(queue).newest_segment();
             while number != NONE {
                 numbers.push(number);
-                number = self.table.segments().get(number).older();
+                number = self.entries.table.segments().get(number).older();
             }
         }
 
@@ -91,7 +91,7 @@ impl Shard {
         pass: ExportPass,
         mut visit: impl FnMut(&ExportedItem<'_>),
     ) {
-        let table = &self.table;
+        let table = &self.entries.table;
         // The segment may have been freed or reused since it was listed.
         if !table.segments().is_mapped(number) || table.segments().get(number).queue().is_main() != pass.promoted {
             return;
@@ -103,7 +103,7 @@ impl Shard {
             if record.is_removed() || !record.is_item() || ctx.is_dead(record) || heat_of(table, addr) != pass.heat {
                 continue;
             }
-            if self.is_clearing(record.partition()) {
+            if self.entries.is_clearing(record.partition()) {
                 continue;
             }
 
@@ -124,15 +124,19 @@ impl Shard {
         let is_remaining = |record: Record<'_>| {
             record.is_on_disk_only() || (record.has_value() && record.history().accessed_s >= began_s)
         };
-        let addrs = self.table.members_where(range, |record| is_remaining(record) && !ctx.is_dead(record));
+        let addrs = self.entries.table.members_where(range, |record| is_remaining(record) && !ctx.is_dead(record));
 
         let remaining = |addr| {
-            let record = self.record(addr);
+            let record = self.entries.record(addr);
             RemainingValue {
                 key: Bytes::copy_from_slice(record.key()),
-                version: self.version(addr),
-                value_len: self.table.value_len(record),
-                value: self.stubs().locate_value(addr).unwrap_or_else(|| StubValue::Pending(self.table.value(addr))),
+                version: self.entries.version(addr),
+                value_len: self.entries.table.value_len(record),
+                value: self
+                    .entries
+                    .stubs()
+                    .locate_value(addr)
+                    .unwrap_or_else(|| StubValue::Pending(self.entries.table.value(addr))),
             }
         };
         addrs.into_iter().map(remaining).collect()
@@ -146,14 +150,14 @@ impl Shard {
         mut visit: impl FnMut(KeyRef<'_>, &Entry, Option<WitnessState>),
     ) {
         let range = TokenRange::of(partition);
-        let addrs = self.live_members(ctx, range);
-        for addr in addrs.into_iter().filter(|addr| !self.record(*addr).has_value()) {
-            visit(self.record(addr).key_ref(), &self.table.entry_with(addr, Bytes::new()), None);
+        let addrs = self.entries.live_members(ctx, range);
+        for addr in addrs.into_iter().filter(|addr| !self.entries.record(*addr).has_value()) {
+            visit(self.entries.record(addr).key_ref(), &self.entries.table.entry_with(addr, Bytes::new()), None);
         }
 
-        for witness in self.witness_remover().live_in(ctx, range) {
+        for witness in self.entries.witness_remover().live_in(ctx, range) {
             let entry = witness.entry_with(ValueRef::Borrowed(&[])).to_entry();
-            visit(self.placeholder_key(&witness), &entry, Some(witness.state));
+            visit(self.entries.placeholder_key(&witness), &entry, Some(witness.state));
         }
     }
 
@@ -161,16 +165,16 @@ impl Shard {
     pub(crate) fn reserve_index(&mut self, partitions: &[Partition], entries_each: usize) {
         // The factor of two covers the rounding of allocations.
         let bytes_max = 2 * partitions.len() * entries_each * INDEX_ENTRY_BYTES_MAX;
-        if entries_each >= RESERVED_ENTRIES_MIN && self.memory.try_reserve(&self.table, bytes_max) {
-            self.table.reserve_index(partitions, entries_each);
+        if entries_each >= RESERVED_ENTRIES_MIN && self.entries.memory.try_reserve(&self.entries.table, bytes_max) {
+            self.entries.table.reserve_index(partitions, entries_each);
         }
     }
 
     /// Loads the memory that insertions of these tokens will use: see `RecordTable::prefetch`.
     pub(crate) fn prefetch_insertions(&self, tokens: impl Iterator<Item = Token> + Clone) {
-        let index = self.table.index();
-        black_box(tokens.clone().fold(0, |sum, token| sum ^ self.policies.ghost().prefetch(index.hash(token))));
-        black_box(self.table.prefetch(tokens.clone()));
+        let index = self.entries.table.index();
+        black_box(tokens.clone().fold(0, |sum, token| sum ^ self.evictor.policies.ghost().prefetch(index.hash(token))));
+        black_box(self.entries.table.prefetch(tokens.clone()));
         black_box(tokens.fold(0, |sum, token| sum ^ index.prefetch_slot(token)));
     }
 }

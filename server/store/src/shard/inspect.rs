@@ -14,27 +14,27 @@ const RECENT_FLUSH_MS: u64 = 60 * 60 * 1000;
 
 impl Shard {
     pub(crate) fn reset_stats(&mut self) {
-        self.counters.reset_stats();
+        self.entries.counters.reset_stats();
     }
 
     pub(crate) fn take_evictions(&mut self) -> Evictions {
-        std::mem::take(&mut self.evictions)
+        std::mem::take(&mut self.evictor.evictions)
     }
 
     pub(crate) fn list(&self, ctx: AccessContext, range: TokenRange) -> Vec<ItemMetadata> {
-        if self.is_clearing(range.first.partition()) {
+        if self.entries.is_clearing(range.first.partition()) {
             return Vec::new();
         }
 
-        let live = self.table.members_where(range, |record| !ctx.is_dead(record));
-        live.into_iter().filter_map(|addr| self.table.metadata(addr)).collect()
+        let live = self.entries.table.members_where(range, |record| !ctx.is_dead(record));
+        live.into_iter().filter_map(|addr| self.entries.table.metadata(addr)).collect()
     }
 
     pub(crate) fn listing(&self, ctx: AccessContext, key: &Key) -> Result<ItemMetadata, MissReason> {
-        let addr = self.find(&key.into()).ok_or(MissReason::Absent)?;
-        let listing = self.table.metadata(addr).ok_or(MissReason::Absent)?;
+        let addr = self.entries.find(&key.into()).ok_or(MissReason::Absent)?;
+        let listing = self.entries.table.metadata(addr).ok_or(MissReason::Absent)?;
 
-        let record = self.record(addr);
+        let record = self.entries.record(addr);
         if ctx.is_flushed(record) {
             return Err(MissReason::Flushed);
         }
@@ -54,23 +54,23 @@ impl Shard {
         examined_max: usize,
     ) -> Vec<ItemMetadata> {
         let is_wanted = |&addr: &Addr| {
-            let record = self.record(addr);
+            let record = self.entries.record(addr);
             let is_live = !record.is_removed() && !ctx.is_dead(record);
-            is_live && class_of(self.table.item_size(record)) == class
+            is_live && class_of(self.entries.table.item_size(record)) == class
         };
 
         let mut listed = Vec::new();
-        for queue in self.table.item_queues() {
+        for queue in self.entries.table.item_queues() {
             let mut examined = 0;
-            let mut number = self.table.log(queue).newest_segment();
+            let mut number = self.entries.table.log(queue).newest_segment();
             while number != NONE && examined < examined_max && listed.len() < items_max {
-                let mut of_segment = self.table.addrs_in(number);
+                let mut of_segment = self.entries.table.addrs_in(number);
                 examined += of_segment.len();
                 of_segment.retain(is_wanted);
 
                 let newest_first = of_segment.iter().rev().take(items_max - listed.len());
-                listed.extend(newest_first.filter_map(|&addr| self.table.metadata(addr)));
-                number = self.table.segments().get(number).older();
+                listed.extend(newest_first.filter_map(|&addr| self.entries.table.metadata(addr)));
+                number = self.entries.table.segments().get(number).older();
             }
         }
         listed
@@ -81,24 +81,24 @@ impl Shard {
         let key = KeyRef::from(key);
         let token = key.digest().token();
 
-        if let Some(addr) = self.find(&key) {
+        if let Some(addr) = self.entries.find(&key) {
             return self.explain_record(ctx, token, addr);
         }
-        match self.keyless_entry(ctx, &key) {
+        match self.entries.keyless_entry(ctx, &key) {
             Some(entry) => self.explain_keyless(token, entry),
             None => self.explain_absence(ctx, token),
         }
     }
 
     fn explain_record(&self, ctx: AccessContext, token: Token, addr: Addr) -> KeyReport {
-        let record = self.record(addr);
-        let version = self.version(addr);
+        let record = self.entries.record(addr);
+        let version = self.entries.version(addr);
         let is_dead = ctx.is_dead(record);
 
         if record.is_item() && !is_dead {
             let copy = KeyCopy::Item {
                 version,
-                bytes: self.table.value_len(record) as u64,
+                bytes: self.entries.table.value_len(record) as u64,
                 expires_ms: record.expiry().unix_millis(),
                 is_on_disk: record.is_on_disk_only(),
             };
@@ -106,13 +106,13 @@ impl Shard {
         }
 
         // An expired item can leave a tombstone of its own version. The remembered expiry is then the later event.
-        let events = self.removals.find(token).into_iter().chain([removal_of(record, ctx)]);
+        let events = self.entries.removals.find(token).into_iter().chain([removal_of(record, ctx)]);
         let removal = events.max_by_key(|event| event.at_ms);
         if is_dead {
             return KeyReport { copy: KeyCopy::Dead(version), removal, ..KeyReport::default() };
         }
 
-        let was_evicted = self.policies.was_evicted(&self.table, token);
+        let was_evicted = self.evictor.policies.was_evicted(&self.entries.table, token);
         KeyReport { copy: KeyCopy::Tombstone(version), removal, was_evicted, ..KeyReport::default() }
     }
 
@@ -120,26 +120,26 @@ impl Shard {
         if role == KeylessRole::Witness {
             return KeyReport { copy: KeyCopy::Witness(version), ..KeyReport::default() };
         }
-        KeyReport { copy: KeyCopy::Dead(version), removal: self.removals.find(token), ..KeyReport::default() }
+        KeyReport { copy: KeyCopy::Dead(version), removal: self.entries.removals.find(token), ..KeyReport::default() }
     }
 
     fn explain_absence(&self, ctx: AccessContext, token: Token) -> KeyReport {
         let untracked = self.untracked_loss(ctx);
 
         // A write of the key erases the trace of its eviction. So one that is known came after any other removal.
-        if self.policies.was_evicted(&self.table, token) {
+        if self.evictor.policies.was_evicted(&self.entries.table, token) {
             return KeyReport { was_evicted: true, untracked, ..KeyReport::default() };
         }
-        KeyReport { removal: self.removals.find(token), untracked, ..KeyReport::default() }
+        KeyReport { removal: self.entries.removals.find(token), untracked, ..KeyReport::default() }
     }
 
     /// Returns the likely reason why a key of which no trace is left is missing: evictions, or a recent flush.
     fn untracked_loss(&self, ctx: AccessContext) -> Option<UntrackedLoss> {
-        if self.watermarks.evicted_upto() > ctx.floors.everywhere {
+        if self.entries.watermarks.evicted_upto() > ctx.floors.everywhere {
             return Some(UntrackedLoss::Evictions);
         }
 
         let is_recent = |at_ms: &u64| ctx.now.0.saturating_sub(*at_ms) < RECENT_FLUSH_MS;
-        self.removals.overflowed_flush_ms().filter(is_recent).map(UntrackedLoss::Flush)
+        self.entries.removals.overflowed_flush_ms().filter(is_recent).map(UntrackedLoss::Flush)
     }
 }

@@ -6,7 +6,7 @@
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::version::Version;
 
-use super::Shard;
+use super::entries::Entries;
 use crate::records::{AccessContext, Addr};
 
 /// What a shard holds for a key's token.
@@ -41,7 +41,7 @@ impl TokenEntry {
     }
 }
 
-impl Shard {
+impl Entries {
     /// Looks a key up in the index, so that only rare keys need a second lookup in a shard without witness records.
     #[inline(always)]
     pub(super) fn locate(&self, key: &KeyRef<'_>) -> TokenEntry {

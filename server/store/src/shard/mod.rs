@@ -1,29 +1,30 @@
 //! One shard: the entries of some partitions, and all that happens to them under one lock.
 //!
-//! A [`Shard`] owns its parts, which keep their own invariants. Its methods are the rules that span them. A shard must
-//! not know the `Store`, other shards, or when its lock is taken.
+//! A [`Shard`] has three layers, each of which sees only those below it. It must not know the `Store`, other shards, or
+//! when its lock is taken.
 //!
-//! | files, the lowest first | job | part |
+//! | layer | files, the lowest first | job |
 //! |---|---|---|
-//! | `memory` | keep all allocations within the budget | [`ShardMemory`] |
-//! | `pools` | account for memory by namespace | |
-//! | `keyless`, `stub_reader` | find what stands for a key without a record, or for a value on disk | [`StubReader`] |
-//! | `witness_removal`, `removal` | reclaim dead entries, and limit witness records and tombstones | [`WitnessSweep`] |
-//! | `demotion`, `spares` | move a value to disk; know which copies are spare | [`Spares`] |
-//! | `sweep`, `compactor`, `compaction` | find dead records, and free the memory of removed ones | [`Compactor`] |
-//! | `no_eviction` | with `-M`, refuse new items while touches and deletes still fit | |
-//! | `eviction/` | place, move and evict records, as the policy decides | [`PoolPolicies`] |
-//! | `read`, `write`, `current` | read, store and modify one key | |
-//! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas | |
-//! | `partial` | store an entry that arrives without its value | |
-//! | `partitions`, `page` | promise, compare and copy a partition | [`WatermarkTable`] |
-//! | `export`, `loading` | carry the items over a restart | [`Loading`] |
-//! | `inspect` | reports | |
+//! | [`Entries`] | `memory`, `pools` | keep all allocations within the budget, and account for them by namespace |
+//! | | `keyless`, `stub_reader` | find what stands for a key without a record, or for a value on disk |
+//! | | `witness_removal`, `removal` | reclaim dead entries, and limit witness records and tombstones |
+//! | | `demotion`, `spares` | move a value to disk; know which copies are spare |
+//! | [`Evictor`] | `compactor`, `compaction` | free the memory of removed records |
+//! | | `no_eviction` | with `-M`, refuse new items while touches and deletes still fit |
+//! | | `eviction/` | place, move and evict records, as the policy decides |
+//! | [`Shard`] | `read`, `write`, `current` | read, store and modify one key |
+//! | | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas |
+//! | | `partial` | store an entry that arrives without its value |
+//! | | `sweep` | find dead records in the background |
+//! | | `partitions`, `page` | promise, compare and copy a partition |
+//! | | `export`, `loading` | carry the items over a restart |
+//! | | `inspect` | reports |
 
 mod compaction;
 mod compactor;
 mod current;
 mod demotion;
+mod entries;
 pub(super) mod eviction;
 mod export;
 mod inspect;
@@ -48,13 +49,13 @@ mod write;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use memring_protocol::key::{KeyRef, Partition, Token};
-use memring_protocol::version::{Stamp, Version};
+use memring_protocol::key::KeyRef;
+use memring_protocol::version::Stamp;
 
-use self::compactor::Compactor;
 pub use self::current::CurrentEntry;
 pub(super) use self::demotion::STUBS_DIVISOR;
-use self::eviction::PoolPolicies;
+use self::entries::Entries;
+use self::eviction::{Evictor, PoolPolicies};
 pub(super) use self::export::ExportPass;
 pub use self::export::RemainingValue;
 pub use self::export::{AccessState, ExportedItem};
@@ -63,14 +64,13 @@ pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
 pub use self::partitions::bucket_of;
 pub use self::removal::TOMBSTONE_TTL_MS;
-use self::stub_reader::StubReader;
 pub use self::stub_reader::StubValue;
 use self::witness_removal::WitnessSweep;
 pub use self::witnesses::{RestoreOutcome, ValueOrigin};
 use super::config::StoreConfig;
 use super::memory::{Budget, MemoryAccount};
-use super::records::{Addr, Evictions, Index, Record, RecordTable, Segments};
-use super::replication::{KeeperRanks, PopularityReports, Spares, WatermarkTable};
+use super::records::{AccessContext, Evictions, Index, RecordTable, Segments};
+use super::replication::{KeeperRanks, PopularityReports, WatermarkTable};
 use super::scan::ScanMeter;
 use super::stats::{HotKeys, Removals, ShardCounters};
 use super::sync::Mutex;
@@ -102,24 +102,13 @@ struct MaintenanceCursor {
 
 /// An independently locked part of the store, which holds the entries of some partitions.
 pub(super) struct Shard {
-    table: RecordTable,
-    memory: ShardMemory,
-    counters: ShardCounters,
-    watermarks: WatermarkTable,
+    pub(super) entries: Entries,
+    evictor: Evictor,
     reports: PopularityReports,
-    /// `None` if every item keeps all its copies.
-    spares: Option<Box<Spares>>,
-    policies: PoolPolicies,
-    removals: Removals,
     hot: HotKeys,
-    evictions: Evictions,
-    compactor: Compactor,
     sweep_from: SweepCursor,
     maintain_from: MaintenanceCursor,
-    witness_sweep: WitnessSweep,
     loading: Loading,
-    /// The partitions whose entries are being removed, each with the token at which that continues.
-    clearing: BTreeMap<Partition, Token>,
     /// The options that the store was created with. The memory limit may have changed since.
     config: StoreConfig,
     /// The largest value that is stored in the log.
@@ -153,23 +142,25 @@ impl Shard {
         let resizable_bytes = policies.ghost().bytes() + watermarks.bytes();
         let memory = ShardMemory::new(&table, Budget::new(account, share), config.evict, fixed_bytes, resizable_bytes);
 
-        Self {
+        let entries = Entries {
             table,
             memory,
             counters: ShardCounters::new(),
             watermarks,
-            reports: PopularityReports::default(),
             spares: None,
-            policies,
             removals,
+            witness_sweep: WitnessSweep::new(),
+            clearing: BTreeMap::new(),
+        };
+
+        Self {
+            entries,
+            evictor: Evictor::new(policies, config.evict),
+            reports: PopularityReports::default(),
             hot,
-            evictions: Evictions::default(),
-            compactor: Compactor::new(config.evict),
             sweep_from: SweepCursor::default(),
             maintain_from: MaintenanceCursor::default(),
-            witness_sweep: WitnessSweep::new(),
             loading: Loading::default(),
-            clearing: BTreeMap::new(),
             config: *config,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
         }
@@ -177,43 +168,33 @@ impl Shard {
 
     #[inline(always)]
     pub(super) fn table(&self) -> &RecordTable {
-        &self.table
+        &self.entries.table
     }
 
     #[inline(always)]
     pub(super) fn memory(&self) -> &ShardMemory {
-        &self.memory
+        &self.entries.memory
     }
 
     /// Returns the memory together with the table, in which it maps and unmaps segments.
     #[inline(always)]
     pub(super) fn memory_mut(&mut self) -> (&mut ShardMemory, &mut RecordTable) {
-        (&mut self.memory, &mut self.table)
+        (&mut self.entries.memory, &mut self.entries.table)
     }
 
     /// Returns the bytes of everything that the limit covers.
     pub(super) fn used(&self) -> usize {
-        self.memory.used(&self.table)
-    }
-
-    /// Call it after the ghost queue or the watermarks may have changed their size.
-    #[inline(always)]
-    fn recount_resizable(&mut self) {
-        self.memory.set_resizable_bytes(self.policies.ghost().bytes() + self.watermarks.bytes());
-    }
-
-    pub(super) fn stubs(&self) -> StubReader<'_> {
-        StubReader { table: &self.table }
+        self.entries.memory.used(&self.entries.table)
     }
 
     #[inline(always)]
     pub(super) fn counters(&self) -> &ShardCounters {
-        &self.counters
+        &self.entries.counters
     }
 
     #[inline(always)]
     pub(super) fn watermarks(&self) -> &WatermarkTable {
-        &self.watermarks
+        &self.entries.watermarks
     }
 
     #[inline(always)]
@@ -223,41 +204,35 @@ impl Shard {
 
     #[inline(always)]
     pub(super) fn evictions(&self) -> &Evictions {
-        &self.evictions
-    }
-
-    #[inline(always)]
-    fn record(&self, addr: Addr) -> Record<'_> {
-        self.table.record(addr)
-    }
-
-    #[inline(always)]
-    fn version(&self, addr: Addr) -> Version {
-        self.table.version(addr)
-    }
-
-    /// Whether the entries of a partition are void, and only wait for their removal.
-    #[inline]
-    pub(super) fn is_clearing(&self, partition: Partition) -> bool {
-        self.clearing.contains_key(&partition)
+        &self.evictor.evictions
     }
 
     pub(super) fn policies(&self) -> &[Policy] {
-        self.policies.all()
+        self.evictor.policies.all()
     }
 
-    /// Returns the address of a key's record, which may be dead. Unlike [`RecordTable::find`], it need not be inlined.
-    pub(super) fn find(&self, key: &KeyRef<'_>) -> Option<Addr> {
-        self.table.find(key)
+    /// See [`Evictor::evict_key`].
+    pub(super) fn evict_key(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
+        self.evictor.evict_key(&mut self.entries, ctx, key);
+    }
+
+    /// See [`Evictor::shrink_towards`].
+    pub(super) fn shrink_towards(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
+        self.evictor.shrink_towards(&mut self.entries, ctx, budget, records_max)
+    }
+
+    /// See [`Evictor::gather_spares`].
+    pub(super) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
+        self.evictor.gather_spares(&mut self.entries, ctx)
     }
 
     /// See [`ShardMemory::release_unused`].
     pub(super) fn release_unused(&mut self) {
-        self.memory.release_unused(&mut self.table);
+        self.entries.memory.release_unused(&mut self.entries.table);
     }
 
     /// See [`ShardMemory::split_index`].
     pub(super) fn split_index(&mut self) -> bool {
-        self.memory.split_index(&mut self.table)
+        self.entries.memory.split_index(&mut self.entries.table)
     }
 }

@@ -8,6 +8,8 @@ use memring_protocol::entry::BodyRef;
 
 use super::Shard;
 use super::compactor::SEARCHED_SEGMENTS_MAX;
+use super::entries::Entries;
+use super::eviction::Evictor;
 use super::memory::{Claim, SpaceRequest};
 use super::sweep::may_hold_dead;
 use super::write::WriteKind;
@@ -30,10 +32,13 @@ impl Shard {
         draft: &mut Draft<'_>,
         kind: WriteKind,
     ) {
-        let replaced = current.map(|addr| self.record(addr)).filter(|old| old.has_value() && !ctx.is_dead(*old));
+        let replaced =
+            current.map(|addr| self.entries.record(addr)).filter(|old| old.has_value() && !ctx.is_dead(*old));
         let adds_no_data = match draft.entry.body {
             BodyRef::Tombstone => true,
-            BodyRef::Item(_) => replaced.is_some_and(|old| draft.entry.value_len() <= self.table.value_len(old)),
+            BodyRef::Item(_) => {
+                replaced.is_some_and(|old| draft.entry.value_len() <= self.entries.table.value_len(old))
+            }
         };
 
         // An allocation of its own takes more memory, so a replica could not hold all that a full one of 0.4.0 does.
@@ -55,43 +60,48 @@ impl Shard {
 
         // Without eviction a live item stays until this write, which frees its large value under the same lock.
         if let Some(number) = replaced.and_then(|old| old.large()) {
-            need.large = need.large.saturating_sub(self.table.larges().weight(number));
+            need.large = need.large.saturating_sub(self.entries.table.larges().weight(number));
         }
     }
+}
 
+impl Evictor {
     /// Returns `None` if a write would use more of the reserve than it may. Otherwise returns whether dead records had
     /// to be reclaimed for it. `extra` is what it needs outside the log.
     #[cold]
     pub(super) fn admit_without_eviction(
         &mut self,
+        entries: &mut Entries,
         ctx: AccessContext,
         need: &SpaceRequest,
         extra: usize,
     ) -> Option<bool> {
-        if self.memory.leaves_reserve(&self.table, need, extra) {
+        if entries.memory.leaves_reserve(&entries.table, need, extra) {
             return Some(false);
         }
 
         let mut scanned = 0;
-        for _ in 0..SEARCHED_SEGMENTS_MAX.min(self.table.segments().end() as usize) {
-            let number = self.compactor.next_to_search(&self.table);
-            if !self.table.holds_items(number) || !may_hold_dead(&self.table, ctx, number) {
+        for _ in 0..SEARCHED_SEGMENTS_MAX.min(entries.table.segments().end() as usize) {
+            let number = self.compactor.next_to_search(&entries.table);
+            if !entries.table.holds_items(number) || !may_hold_dead(&entries.table, ctx, number) {
                 continue;
             }
 
-            self.reclaim_dead_in(ctx, number);
-            if self.memory.leaves_reserve(&self.table, need, extra) {
+            self.reclaim_dead_in(entries, ctx, number);
+            if entries.memory.leaves_reserve(&entries.table, need, extra) {
                 return Some(true);
             }
 
-            scanned += self.table.segments().size();
+            scanned += entries.table.segments().size();
             if scanned >= SEARCH_BYTES_MAX {
                 break;
             }
         }
         None
     }
+}
 
+impl Entries {
     /// Returns the segments that a write must leave free. With eviction they would be `usual`.
     pub(super) fn segments_to_leave(&self, need: &SpaceRequest, usual: usize) -> usize {
         // Compaction may need a free segment to pay for an expiry histogram.

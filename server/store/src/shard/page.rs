@@ -8,6 +8,7 @@ use memring_protocol::version::Version;
 use memring_protocol::witness::WitnessedValue;
 
 use super::Shard;
+use super::entries::Entries;
 use super::stub_reader::StubValue;
 use crate::disk::DiskRead;
 use crate::records::{AccessContext, Addr, RecordTable, Witness, prefetch_records};
@@ -86,24 +87,24 @@ impl Shard {
         // A replica fetches the value of a witness record as the page of one token, which needs no scan.
         if until.is_some_and(|until| until - cursor == 1) && Token(cursor).partition() == partition {
             if let Some((token, candidate)) = self.candidate_of(ctx, Token(cursor)) {
-                builder.add_candidate(self, token, candidate);
+                builder.add_candidate(&self.entries, token, candidate);
             }
             return EntryPage { next: until, ..builder.page };
         }
 
-        let budget = self.table.meter().budget(STEP_ENTRIES);
+        let budget = self.entries.table.meter().budget(STEP_ENTRIES);
         let mut bytes = 0;
         let mut next = TokenRange::start_in(partition, Token(cursor));
         while let Some(first) = next {
-            let range = self.table.index().range_from(first);
+            let range = self.entries.table.index().range_from(first);
             let candidates = self.page_candidates(ctx, range, request.heat);
-            prefetch_candidates(&self.table, &candidates, limit_bytes.saturating_sub(bytes));
+            prefetch_candidates(&self.entries.table, &candidates, limit_bytes.saturating_sub(bytes));
 
             for (token, candidate) in candidates {
                 if bytes > limit_bytes || until.is_some_and(|until| token.0 >= until) {
                     return EntryPage { next: Some(token.0), ..builder.page };
                 }
-                bytes += builder.add_candidate(self, token, candidate);
+                bytes += builder.add_candidate(&self.entries, token, candidate);
             }
 
             next = range.next();
@@ -121,11 +122,11 @@ impl Shard {
         range: TokenRange,
         heat: Option<Heat>,
     ) -> Vec<(Token, Candidate)> {
-        let mut addrs = self.live_members(ctx, range);
-        addrs.retain(|addr| heat.is_none_or(|heat| heat_of(&self.table, *addr) == heat));
-        let witnesses = if heat.is_none() { self.witness_remover().live_in(ctx, range) } else { Vec::new() };
+        let mut addrs = self.entries.live_members(ctx, range);
+        addrs.retain(|addr| heat.is_none_or(|heat| heat_of(&self.entries.table, *addr) == heat));
+        let witnesses = if heat.is_none() { self.entries.witness_remover().live_in(ctx, range) } else { Vec::new() };
 
-        let records = addrs.into_iter().map(|addr| (self.record(addr).token(), Candidate::Record(addr)));
+        let records = addrs.into_iter().map(|addr| (self.entries.record(addr).token(), Candidate::Record(addr)));
         let witnesses = witnesses.into_iter().map(|witness| (witness.token, Candidate::Witness(Box::new(witness))));
         let mut candidates: Vec<_> = records.chain(witnesses).collect();
         candidates.sort_unstable_by_key(|(token, _)| *token);
@@ -133,20 +134,20 @@ impl Shard {
     }
 
     fn candidate_of(&mut self, ctx: AccessContext, token: Token) -> Option<(Token, Candidate)> {
-        let addr = match self.table.find_token(token) {
-            Some(addr) if ctx.is_dead(self.record(addr)) => self.reclaim(ctx, addr),
+        let addr = match self.entries.table.find_token(token) {
+            Some(addr) if ctx.is_dead(self.entries.record(addr)) => self.entries.reclaim(ctx, addr),
             addr => addr,
         };
-        let witness = || self.table.witnesses().get(token).map(Box::new).map(Candidate::Witness);
+        let witness = || self.entries.table.witnesses().get(token).map(Box::new).map(Candidate::Witness);
         Some((token, addr.map(Candidate::Record).or_else(witness)?))
     }
 }
 
 impl PageBuilder<'_> {
     /// Adds an entry unless the request omits it. Returns the bytes that it counts in the page.
-    fn add_candidate(&mut self, shard: &Shard, token: Token, candidate: Candidate) -> usize {
+    fn add_candidate(&mut self, entries: &Entries, token: Token, candidate: Candidate) -> usize {
         let (version, popularity) = match &candidate {
-            Candidate::Record(addr) => (shard.version(*addr), popularity_of(&shard.table, *addr)),
+            Candidate::Record(addr) => (entries.version(*addr), popularity_of(&entries.table, *addr)),
             Candidate::Witness(witness) => (witness.version, witness.state.popularity),
         };
         if self.known.omits.is_some_and(|omits| omits(token, version)) {
@@ -157,26 +158,26 @@ impl PageBuilder<'_> {
             self.page.popular.push((token, popularity));
         }
         match candidate {
-            Candidate::Record(addr) => self.add_record(shard, addr),
-            Candidate::Witness(witness) => self.add_witness(shard, &witness),
+            Candidate::Record(addr) => self.add_record(entries, addr),
+            Candidate::Witness(witness) => self.add_witness(entries, &witness),
         }
     }
 
     /// Returns the bytes that the record counts in the page.
-    fn add_record(&mut self, shard: &Shard, addr: Addr) -> usize {
-        let record = shard.record(addr);
-        let is_known = self.known.versions.binary_search(&(record.token().0, shard.version(addr))).is_ok();
+    fn add_record(&mut self, entries: &Entries, addr: Addr) -> usize {
+        let record = entries.record(addr);
+        let is_known = self.known.versions.binary_search(&(record.token().0, entries.version(addr))).is_ok();
         let entry =
-            if is_known { shard.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(shard, addr) };
+            if is_known { entries.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(entries, addr) };
         self.page.entries.push((record.key_ref().to_key(), entry));
 
-        let value_len = if is_known { 0 } else { shard.table.value_len(record) };
+        let value_len = if is_known { 0 } else { entries.table.value_len(record) };
         PAGE_ENTRY_BYTES + record.key_len() + value_len
     }
 
     /// Returns the bytes that the witness record counts in the page. Its token and its mark take as much as an entry.
-    fn add_witness(&mut self, shard: &Shard, witness: &Witness) -> usize {
-        let key = shard.placeholder_key(witness);
+    fn add_witness(&mut self, entries: &Entries, witness: &Witness) -> usize {
+        let key = entries.placeholder_key(witness);
         self.page.witnesses.push(WitnessedValue { token: witness.token.0, value_len: witness.state.value_len as u32 });
         self.page.entries.push((key.to_key(), witness.entry_with(ValueRef::Borrowed(&[])).to_entry()));
         2 * PAGE_ENTRY_BYTES + key.len()
@@ -185,13 +186,13 @@ impl PageBuilder<'_> {
     /// Returns the page's next entry. If its value is not in memory, leaves that empty and notes in the page where it
     /// is.
     #[inline]
-    fn entry_for_page(&mut self, shard: &Shard, addr: Addr) -> Entry {
-        match shard.stubs().locate_value(addr) {
-            None => shard.table.entry(addr),
-            Some(StubValue::Pending(value)) => shard.table.entry_with(addr, value),
+    fn entry_for_page(&mut self, entries: &Entries, addr: Addr) -> Entry {
+        match entries.stubs().locate_value(addr) {
+            None => entries.table.entry(addr),
+            Some(StubValue::Pending(value)) => entries.table.entry_with(addr, value),
             Some(StubValue::OnDisk(read)) => {
                 self.page.disk_reads.push(MissingValue { entry: self.page.entries.len(), read });
-                shard.table.entry_with(addr, Bytes::new())
+                entries.table.entry_with(addr, Bytes::new())
             }
         }
     }

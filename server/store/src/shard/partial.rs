@@ -28,24 +28,27 @@ impl Shard {
         as_of: Stamp,
     ) -> Option<ApplyOutcome> {
         if let Some(ballot) = fence
-            && let Err(promised) = self.table.promise(key.partition(), ballot)
+            && let Err(promised) = self.entries.table.promise(key.partition(), ballot)
         {
             return Some(ApplyOutcome::Fenced(promised));
         }
 
         let token = key.digest().token();
-        let stored = self.version_of_token(token);
+        let stored = self.entries.version_of_token(token);
         if ctx.flushes(key, entry.version.stamp) {
             return None;
         }
 
         if self.is_superseded(key, stored, entry.version, as_of) {
-            let lacks_value = stored == Some(entry.version) && self.table.find_token(token).is_none();
-            let needs_value = lacks_value && !self.is_spare(key.partition(), key.as_bytes());
+            let lacks_value = stored == Some(entry.version) && self.entries.table.find_token(token).is_none();
+            let needs_value = lacks_value && !self.entries.is_spare(key.partition(), key.as_bytes());
             return (!needs_value).then_some(ApplyOutcome::Superseded);
         }
 
-        let item = self.find(key).filter(|addr| self.record(*addr).is_item() && !ctx.is_dead(self.record(*addr)));
+        let item = self
+            .entries
+            .find(key)
+            .filter(|addr| self.entries.record(*addr).is_item() && !ctx.is_dead(self.entries.record(*addr)));
         let has_base = value.base.is_some() && stored == value.base;
         if let Some(addr) = item.filter(|_| has_base) {
             return self.apply_to_base(ctx, key, addr, entry, value);
@@ -57,13 +60,13 @@ impl Shard {
             return None;
         }
 
-        let is_hot = item.is_some_and(|addr| self.table.queue(addr) == Queue::SPARE_MAIN);
+        let is_hot = item.is_some_and(|addr| self.entries.table.queue(addr) == Queue::SPARE_MAIN);
         if !has_base && (is_hot || self.has_space_for_spares()) {
             return None;
         }
 
-        self.policies.forgive_miss(&self.table, token);
-        let popularity = self.table.witnesses().get(token).map(|old| old.state.popularity).unwrap_or_default();
+        self.evictor.policies.forgive_miss(&self.entries.table, token);
+        let popularity = self.entries.table.witnesses().get(token).map(|old| old.state.popularity).unwrap_or_default();
         Some(self.apply_witness(ctx, key, entry, WitnessState { value_len: value.full_len(), popularity }))
     }
 
@@ -74,11 +77,11 @@ impl Shard {
         key: &KeyRef<'_>,
         mut others: impl Iterator<Item = Slot>,
     ) -> bool {
-        let Some(spares) = &self.spares else { return false };
+        let Some(spares) = &self.entries.spares else { return false };
 
         spares.is_evicting(ctx.now)
             && others.all(|slot| spares.ranks().complete.contains(&slot))
-            && self.find(key).is_some_and(|addr| self.record(addr).frequency() < FREQUENCY_MAX)
+            && self.entries.find(key).is_some_and(|addr| self.entries.record(addr).frequency() < FREQUENCY_MAX)
             && !self.has_space_for_spares()
     }
 
@@ -92,9 +95,9 @@ impl Shard {
         value: &PartialValue<'_>,
     ) -> Option<ApplyOutcome> {
         let BodyRef::Item(item) = entry.body else { return None };
-        let record = self.record(addr);
+        let record = self.entries.record(addr);
         let is_same_value = value.full_len() == value.omitted_len;
-        if self.table.value_len(record) != value.omitted_len {
+        if self.entries.table.value_len(record) != value.omitted_len {
             return None;
         }
 
@@ -105,7 +108,7 @@ impl Shard {
             return Some(self.apply_on_disk(ctx, key, entry, at));
         }
 
-        let old = self.table.item(addr)?.value;
+        let old = self.entries.table.item(addr)?.value;
         let new = match (value.prefix, value.suffix) {
             ([], []) => old,
             (prefix, []) => buffer_pool::concat(prefix, &old),
@@ -118,18 +121,19 @@ impl Shard {
         Some(self.apply(ctx, key, None, &complete, entry.version.stamp))
     }
 
-    /// Whether [`Shard::may_drop`] would let this version's value go as soon as it has arrived.
+    /// Whether [`Entries::may_drop`] would let this version's value go as soon as it has arrived.
     fn may_do_without_value(&self, key: &KeyRef<'_>, version: Version) -> bool {
-        let Some(ranks) = self.spares.as_ref().map(|spares| spares.ranks()) else { return false };
+        let Some(ranks) = self.entries.spares.as_ref().map(|spares| spares.ranks()) else { return false };
 
-        ranks.are_keepers_complete(key.partition(), self.namespace_of(key.as_bytes()))
+        ranks.are_keepers_complete(key.partition(), self.entries.namespace_of(key.as_bytes()))
             && ranks.complete.contains(&version.stamp.slot())
     }
 
     pub(super) fn has_space_for_spares(&self) -> bool {
-        let unclaimed = self.memory.budget().free_up_to(self.memory.share());
-        let free = (self.memory.slack(&self.table, 0) + unclaimed).saturating_sub(self.memory.headroom(&self.table));
+        let unclaimed = self.entries.memory.budget().free_up_to(self.entries.memory.share());
+        let free = (self.entries.memory.slack(&self.entries.table, 0) + unclaimed)
+            .saturating_sub(self.entries.memory.headroom(&self.entries.table));
 
-        free + self.table.log(Queue::SPARE_SMALL).weight() > self.memory.share() / SPACE_DIVISOR
+        free + self.entries.table.log(Queue::SPARE_SMALL).weight() > self.entries.memory.share() / SPACE_DIVISOR
     }
 }

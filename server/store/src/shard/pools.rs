@@ -5,35 +5,38 @@
 use memring_protocol::key::KeyRef;
 
 use super::Shard;
+use super::entries::Entries;
 use crate::memory::DEFAULT_NAMESPACE;
 use crate::records::Witness;
 use crate::stats::ShardNamespaces;
 
 impl Shard {
     pub(crate) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
-        debug_assert!(self.counters.namespaces().is_none(), "the memory of the namespaces is counted once");
-        self.memory.resize_fixed(0, namespaces.bytes());
-        self.counters.set_namespaces(namespaces);
+        debug_assert!(self.entries.counters.namespaces().is_none(), "the memory of the namespaces is counted once");
+        self.entries.memory.resize_fixed(0, namespaces.bytes());
+        self.entries.counters.set_namespaces(namespaces);
         self.grow_pools(DEFAULT_NAMESPACE);
     }
 
     /// Adds the pools that the namespaces' policies and shares need.
     pub(crate) fn grow_pools(&mut self, last_with_share: usize) {
-        let Some(namespaces) = self.counters.namespaces_mut() else { return };
+        let Some(namespaces) = self.entries.counters.namespaces_mut() else { return };
         let layout = namespaces.layout().with_share(last_with_share);
 
-        let old_bytes = namespaces.bytes() + self.table.logs().bytes() + self.policies.fixed_bytes();
+        let old_bytes = namespaces.bytes() + self.entries.table.logs().bytes() + self.evictor.policies.fixed_bytes();
 
         namespaces.set_layout(layout);
-        if layout.pools() > self.table.logs().pools() {
-            self.table.grow_pools(layout.pools());
+        if layout.pools() > self.entries.table.logs().pools() {
+            self.entries.table.grow_pools(layout.pools());
         }
-        self.policies.grow(&namespaces.shares().evictions()[..layout.pools()]);
+        self.evictor.policies.grow(&namespaces.shares().evictions()[..layout.pools()]);
 
-        let new_bytes = namespaces.bytes() + self.table.logs().bytes() + self.policies.fixed_bytes();
-        self.memory.resize_fixed(old_bytes, new_bytes);
+        let new_bytes = namespaces.bytes() + self.entries.table.logs().bytes() + self.evictor.policies.fixed_bytes();
+        self.entries.memory.resize_fixed(old_bytes, new_bytes);
     }
+}
 
+impl Entries {
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
         self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key))
     }

@@ -20,15 +20,15 @@ impl Shard {
         bump: bool,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> ItemLookup<R> {
-        let addr = self.table.find(key);
+        let addr = self.entries.table.find(key);
         if let Some(addr) = addr
-            && let view = ItemView::new(&self.table, addr, ctx.now)
+            && let view = ItemView::new(&self.entries.table, addr, ctx.now)
             && view.is_live(ctx)
         {
             let Some(found) = view_item(&view) else { return ItemLookup::Declined };
             let size = view.size();
 
-            self.counters.count_hit();
+            self.entries.counters.count_hit();
             if bump {
                 self.bump_item(ctx, addr, size);
             }
@@ -36,7 +36,9 @@ impl Shard {
         }
 
         // Another replica answers for a witness record.
-        if !self.table.witnesses().is_empty() && self.table.witnesses().get(key.digest().token()).is_some() {
+        if !self.entries.table.witnesses().is_empty()
+            && self.entries.table.witnesses().get(key.digest().token()).is_some()
+        {
             return ItemLookup::Absent;
         }
 
@@ -45,7 +47,7 @@ impl Shard {
             self.learn_from_miss(key, MissKind::Read);
         }
 
-        let is_on_disk = self.table.has_disks() && self.is_on_disk_only(ctx, key);
+        let is_on_disk = self.entries.table.has_disks() && self.is_on_disk_only(ctx, key);
         if is_on_disk { ItemLookup::Declined } else { ItemLookup::Absent }
     }
 
@@ -58,20 +60,21 @@ impl Shard {
         bump: bool,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
-        let Some(addr) = self.find_live(ctx, key, bump) else {
-            return match self.keyless_entry(ctx, key) {
+        let Some(addr) = self.entries.find_live(ctx, key, bump) else {
+            return match self.entries.keyless_entry(ctx, key) {
                 // The read that follows counts the access.
                 Some(KeylessEntry { version, role: KeylessRole::Witness }) => (Some(version), ItemLookup::Declined),
                 _ => (self.read_keyless(ctx, key, bump).map(|held| held.version), ItemLookup::Absent),
             };
         };
-        let version = Some(self.version(addr));
-        if !self.record(addr).has_value() {
-            let lookup = if self.record(addr).is_tombstone() { ItemLookup::Absent } else { ItemLookup::Declined };
+        let version = Some(self.entries.version(addr));
+        if !self.entries.record(addr).has_value() {
+            let lookup =
+                if self.entries.record(addr).is_tombstone() { ItemLookup::Absent } else { ItemLookup::Declined };
             return (version, lookup);
         }
 
-        let view = ItemView::new(&self.table, addr, ctx.now);
+        let view = ItemView::new(&self.entries.table, addr, ctx.now);
         let Some(found) = view_item(&view) else { return (version, ItemLookup::Declined) };
         let size = view.size();
 
@@ -84,7 +87,7 @@ impl Shard {
     /// Returns a copy of a key's live entry, or where its value is instead.
     #[inline(always)]
     pub(crate) fn read_in_memory(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> StoredEntry {
-        let Some(addr) = self.find_live(ctx, key, bump) else {
+        let Some(addr) = self.entries.find_live(ctx, key, bump) else {
             return match self.read_keyless(ctx, key, bump) {
                 None => StoredEntry::Absent,
                 Some(HeldVersion { version, is_witness: true }) => StoredEntry::Witness(version),
@@ -93,12 +96,12 @@ impl Shard {
                 }
             };
         };
-        let record = self.record(addr);
+        let record = self.entries.record(addr);
         if record.is_on_disk_only() {
             return StoredEntry::OnDisk;
         }
 
-        let found = StoredEntry::Found(self.table.entry(addr), record.seen(ctx.now));
+        let found = StoredEntry::Found(self.entries.table.entry(addr), record.seen(ctx.now));
         if bump {
             self.bump(ctx, addr);
         }
@@ -107,18 +110,20 @@ impl Shard {
 
     #[inline(always)]
     pub(crate) fn held_version(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
-        let Some(addr) = self.find_live(ctx, key, bump) else { return self.read_keyless(ctx, key, bump) };
+        let Some(addr) = self.entries.find_live(ctx, key, bump) else { return self.read_keyless(ctx, key, bump) };
         if bump {
             self.bump(ctx, addr);
         }
-        Some(HeldVersion { version: self.version(addr), is_witness: false })
+        Some(HeldVersion { version: self.entries.version(addr), is_witness: false })
     }
 
     /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
     #[cold]
     fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
-        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
-        let is_dead = ctx.is_dead(self.record(addr));
+        let Some(addr) = self.entries.find(key).filter(|addr| self.entries.record(*addr).is_on_disk_only()) else {
+            return false;
+        };
+        let is_dead = ctx.is_dead(self.entries.record(addr));
         if is_dead {
             self.miss_dead(ctx, addr);
         }
@@ -129,9 +134,9 @@ impl Shard {
     #[inline]
     fn miss(&mut self, ctx: AccessContext, addr: Option<Addr>) {
         match addr {
-            None => self.counters.count_miss(),
-            Some(addr) if self.record(addr).has_value() => self.miss_dead(ctx, addr),
-            Some(addr) if self.record(addr).is_tombstone() => self.counters.count_miss(),
+            None => self.entries.counters.count_miss(),
+            Some(addr) if self.entries.record(addr).has_value() => self.miss_dead(ctx, addr),
+            Some(addr) if self.entries.record(addr).is_tombstone() => self.entries.counters.count_miss(),
             // A stub is neither a hit nor a miss until its value has been read.
             Some(_) => {}
         }
@@ -139,15 +144,15 @@ impl Shard {
 
     #[cold]
     fn miss_dead(&mut self, ctx: AccessContext, addr: Addr) {
-        self.counters.count_miss();
-        self.counters.count_dead(&self.table, ctx, addr);
-        self.reclaim(ctx, addr);
+        self.entries.counters.count_miss();
+        self.entries.counters.count_dead(&self.entries.table, ctx, addr);
+        self.entries.reclaim(ctx, addr);
     }
 
     /// Records a read of an item, for eviction and for the access state that meta commands report.
     pub(super) fn bump(&mut self, ctx: AccessContext, addr: Addr) {
-        if self.record(addr).is_item() {
-            self.bump_item(ctx, addr, self.table.item_size(self.record(addr)));
+        if self.entries.record(addr).is_item() {
+            self.bump_item(ctx, addr, self.entries.table.item_size(self.entries.record(addr)));
         }
     }
 
@@ -158,21 +163,21 @@ impl Shard {
             self.sample(addr);
         }
 
-        let at = self.table.segments().split(addr);
-        let segment = self.table.segment_mut(at.number);
+        let at = self.entries.table.segments().split(addr);
+        let segment = self.entries.table.segment_mut(at.number);
         let queue = segment.queue();
         let before = segment.bump(at.offset, ctx.now);
-        self.counters.count_bump(size, queue);
+        self.entries.counters.count_bump(size, queue);
 
         let kind = if before.fetched { UseKind::FurtherRead } else { UseKind::FirstRead };
         let has_frequency_risen = before.frequency < FREQUENCY_MAX && self.raise_frequency(at, before.frequency, kind);
         if has_frequency_risen && self.reports.is_on() && !self.is_fresh_for_keeper(addr, queue) {
-            self.reports.report_read(&mut self.table, addr);
+            self.reports.report_read(&mut self.entries.table, addr);
         }
 
         // The next read may reach another replica, which must know that it is not the first.
         if !before.fetched && self.reports.is_on() {
-            self.reports.report_fetched(self.table.record(addr).token());
+            self.reports.report_fetched(self.entries.table.record(addr).token());
         }
     }
 
@@ -180,14 +185,15 @@ impl Shard {
     /// copies stay only that long in a full shard.
     #[inline(never)]
     fn is_fresh_for_keeper(&self, addr: Addr, queue: Queue) -> bool {
-        let is_adaptive = || self.policies.all()[self.pool_of(self.record(addr).key())].is_adaptive();
+        let is_adaptive =
+            || self.evictor.policies.all()[self.entries.pool_of(self.entries.record(addr).key())].is_adaptive();
         queue == Queue::SPARE_SMALL && is_adaptive() && !self.has_space_for_spares()
     }
 
     /// Reads a key that has no live record. A version that is no witness record's acts as a tombstone.
     #[inline(never)]
     fn read_keyless(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
-        let Some(KeylessEntry { version, role }) = self.keyless_entry(ctx, key) else {
+        let Some(KeylessEntry { version, role }) = self.entries.keyless_entry(ctx, key) else {
             if bump {
                 self.learn_from_miss(key, MissKind::Read);
             }
@@ -196,7 +202,7 @@ impl Shard {
 
         let is_witness = role == KeylessRole::Witness;
         if bump && is_witness {
-            self.on_witness_read(key.digest().token(), None);
+            self.entries.on_witness_read(key.digest().token(), None);
         }
         (role != KeylessRole::Absent).then_some(HeldVersion { version, is_witness })
     }
@@ -204,14 +210,14 @@ impl Shard {
     /// Records a use for eviction alone. All replicas see a write, so it needs no report.
     #[inline(always)]
     pub(super) fn record_use(&mut self, addr: Addr) {
-        let record = self.record(addr);
+        let record = self.entries.record(addr);
         if record.frequency() < FREQUENCY_MAX && !record.is_tombstone() {
-            self.raise_frequency(self.table.segments().split(addr), record.frequency(), UseKind::Write);
+            self.raise_frequency(self.entries.table.segments().split(addr), record.frequency(), UseKind::Write);
         }
     }
 
     pub(crate) fn record_use_of(&mut self, key: &KeyRef<'_>) {
-        if let Some(addr) = self.find(key) {
+        if let Some(addr) = self.entries.find(key) {
             self.record_use(addr);
         }
     }
@@ -219,24 +225,24 @@ impl Shard {
     /// Gives a record what one use earns it, and returns whether that is anything.
     #[inline(always)]
     fn raise_frequency(&mut self, at: Position, frequency: u8, kind: UseKind) -> bool {
-        let raised = self.policies.learn_from_use(&self.table, at, frequency, kind);
-        self.table.segment_mut(at.number).set_frequency(at.offset, raised);
+        let raised = self.evictor.policies.learn_from_use(&self.entries.table, at, frequency, kind);
+        self.entries.table.segment_mut(at.number).set_frequency(at.offset, raised);
         raised > frequency
     }
 
     /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.
     #[cold]
     fn sample(&mut self, addr: Addr) {
-        self.hot.sample(self.table.record(addr).key(), self.counters.hits());
+        self.hot.sample(self.entries.table.record(addr).key(), self.entries.counters.hits());
         if self.reports.is_on() {
-            self.reports.report_read(&mut self.table, addr);
+            self.reports.report_read(&mut self.entries.table, addr);
         }
     }
 
     /// Tells the policy that a client has not found a key, which has no record.
     #[inline(never)]
     pub(super) fn learn_from_miss(&mut self, key: &KeyRef<'_>, kind: MissKind) {
-        let pool = self.pool_of(key.as_bytes());
-        self.policies.learn_from_miss(&self.table, pool, key.digest().token(), kind);
+        let pool = self.entries.pool_of(key.as_bytes());
+        self.evictor.policies.learn_from_miss(&self.entries.table, pool, key.digest().token(), kind);
     }
 }

@@ -8,7 +8,7 @@ use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use memring_protocol::version::{Ballot, EvictionMark};
 
-use super::Shard;
+use super::entries::Entries;
 use crate::records::{AccessContext, Addr, FIXED_BYTES, Queue, Record, Tail, Valueless, Witness};
 use crate::scan::{STEP_ENTRIES, TokenRange};
 
@@ -25,7 +25,7 @@ const OLD_TOMBSTONES_MAX: usize = 64;
 /// The bytes of removed tombstones after which that call stops.
 const SKIPPED_BYTES_MAX: usize = 64 << 10;
 
-impl Shard {
+impl Entries {
     /// Finds a key's record. A dead one is reclaimed. If that leaves a tombstone, the tombstone is returned. With
     /// `is_client_read`, the statistics count a dead record.
     pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<Addr> {

@@ -14,6 +14,7 @@ use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{Stamp, Version};
 
 use super::Shard;
+use super::entries::Entries;
 use crate::memory::allocation;
 use crate::policy::FREQUENCY_MAX;
 use crate::records::{Addr, Queue, Witness, set_held_elsewhere};
@@ -25,9 +26,9 @@ const HOT_SPARES_DIVISOR: usize = 20;
 
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {
-        self.witness_sweep.search_lost_values(ranks.is_calm);
-        if let Some(spares) = &mut self.spares {
-            let weight = |queue| self.table.logs()[queue].weight();
+        self.entries.witness_sweep.search_lost_values(ranks.is_calm);
+        if let Some(spares) = &mut self.entries.spares {
+            let weight = |queue| self.entries.table.logs()[queue].weight();
             spares.set_ranks(ranks, weight(Queue::SPARE_SMALL) + weight(Queue::SPARE_MAIN));
             return;
         }
@@ -35,17 +36,23 @@ impl Shard {
         self.loading.ranks = None;
 
         // The first call allocates the queues of spare copies.
-        let old_bytes = self.table.logs().bytes();
-        self.table.grow_pools(1);
+        let old_bytes = self.entries.table.logs().bytes();
+        self.entries.table.grow_pools(1);
 
         let ranks_bytes = allocation(size_of_val(&*ranks.ranks)) / shards;
-        let spares = Spares::new(ranks, self.memory.share(), shards);
-        self.memory.charge_external(&self.table, old_bytes, self.table.logs().bytes() + ranks_bytes + spares.bytes());
+        let spares = Spares::new(ranks, self.entries.memory.share(), shards);
+        self.entries.memory.charge_external(
+            &self.entries.table,
+            old_bytes,
+            self.entries.table.logs().bytes() + ranks_bytes + spares.bytes(),
+        );
         // Saved items may have filled the store.
-        self.memory.unmap_excess(&mut self.table);
-        self.spares = Some(Box::new(spares));
+        self.entries.memory.unmap_excess(&mut self.entries.table);
+        self.entries.spares = Some(Box::new(spares));
     }
+}
 
+impl Entries {
     /// Records that the keepers hold a token's item, if it has this version or none is given.
     pub(crate) fn mark_held_elsewhere(&mut self, token: Token, version: Option<Version>) {
         if self.spares.is_some()

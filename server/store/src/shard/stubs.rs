@@ -20,11 +20,11 @@ impl Shard {
     /// Returns the disk read that a key's value needs. A value that is not written yet is loaded at once instead.
     #[inline]
     pub(crate) fn required_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<DiskRead> {
-        let LiveStub { addr, at } = self.stubs().find(ctx, key)?;
-        match self.table.disks().tier_at(at).find(at, Some(second_of(ctx.now))) {
-            ValueLocation::Written => return Some(self.stubs().read_of(addr, at)),
+        let LiveStub { addr, at } = self.entries.stubs().find(ctx, key)?;
+        match self.entries.table.disks().tier_at(at).find(at, Some(second_of(ctx.now))) {
+            ValueLocation::Written => return Some(self.entries.stubs().read_of(addr, at)),
             ValueLocation::Pending(value) => self.load_value(ctx, key, addr, at, &value),
-            ValueLocation::Lost => self.drop_stub(ctx, addr),
+            ValueLocation::Lost => self.evictor.drop_stub(&mut self.entries, ctx, addr),
         }
         None
     }
@@ -32,32 +32,32 @@ impl Shard {
     /// Loads the value that was read from `at`, or evicts its item if the read failed.
     #[inline]
     pub(crate) fn finish_disk_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent, value: Option<&Bytes>) {
-        let Some(addr) = self.stubs().find_with(ctx, key, at) else { return };
+        let Some(addr) = self.entries.stubs().find_with(ctx, key, at) else { return };
         match value {
             Some(value) => self.load_value(ctx, key, addr, at, value),
-            None => self.drop_stub(ctx, addr),
+            None => self.evictor.drop_stub(&mut self.entries, ctx, addr),
         }
     }
 
     /// Replaces the stub at `addr` by a record with the value. It keeps the extent, so a later eviction needs no write.
     fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: Addr, at: Extent, value: &Bytes) {
-        debug_assert!(self.record(addr).disk() == Some(at), "a stub takes only its own value");
+        debug_assert!(self.entries.record(addr).disk() == Some(at), "a stub takes only its own value");
 
-        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
-        let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
+        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.entries.record(addr)) };
+        let entry = EntryRef { version: self.entries.version(addr), body: BodyRef::Item(item) };
 
         // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
         if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
-            && let Some(LiveStub { addr, .. }) = self.stubs().find(ctx, key)
+            && let Some(LiveStub { addr, .. }) = self.entries.stubs().find(ctx, key)
         {
-            self.drop_stub(ctx, addr);
+            self.evictor.drop_stub(&mut self.entries, ctx, addr);
         }
     }
 
     /// Stores a stub for a value that an earlier run wrote to disk, unless the key has a newer entry.
     pub(crate) fn restore_stub(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
         if self.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
-            self.table.disks().tier_at(at).count_restored(at);
+            self.entries.table.disks().tier_at(at).count_restored(at);
         }
     }
 
@@ -70,19 +70,19 @@ impl Shard {
         entry: &EntryRef<'_>,
         at: Extent,
     ) -> ApplyOutcome {
-        self.compact_stubs(ctx);
+        self.entries.compact_stubs(ctx);
 
         if self.is_outdated(ctx, key, entry.version) {
             return ApplyOutcome::Superseded;
         }
 
-        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
-        self.discard_colliding(key);
-        if self.put_on_disk(ctx, key, self.find(key), entry, at) {
+        self.entries.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        self.entries.discard_colliding(key);
+        if self.put_on_disk(ctx, key, self.entries.find(key), entry, at) {
             return ApplyOutcome::Stored;
         }
 
-        self.discard_token(key.digest().token());
+        self.entries.discard_token(key.digest().token());
         ApplyOutcome::OutOfMemory
     }
 
@@ -95,14 +95,14 @@ impl Shard {
         entry: &EntryRef<'_>,
         at: Extent,
     ) -> bool {
-        self.table.disks().tier_at(at).retain(at);
+        self.entries.table.disks().tier_at(at).retain(at);
         let is_stored = key.len() + at.value_len as usize <= self.config.item_bytes_max
             && self.append(ctx, key, current, entry, WriteKind::Amend, Some(&at)).is_ok();
         if !is_stored {
-            self.table.disks().tier_at(at).release(at);
+            self.entries.table.disks().tier_at(at).release(at);
         }
 
-        self.memory.unmap_excess(&mut self.table);
+        self.entries.memory.unmap_excess(&mut self.entries.table);
         is_stored
     }
 
@@ -116,7 +116,7 @@ impl Shard {
         entry: &Entry,
     ) -> ApplyOutcome {
         if let Some(ballot) = fence
-            && let Err(promised) = self.table.promise(key.partition(), ballot)
+            && let Err(promised) = self.entries.table.promise(key.partition(), ballot)
         {
             return ApplyOutcome::Fenced(promised);
         }
@@ -129,12 +129,12 @@ impl Shard {
             let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
             let applied = self.apply_on_disk(ctx, key, &stub, at);
             // The stub has taken its own reference to the value, so release the one from `write_cold`.
-            self.table.disks().tier_at(at).release(at);
+            self.entries.table.disks().tier_at(at).release(at);
             return applied;
         }
 
         let applied = self.apply(ctx, key, None, &full, entry.version.stamp);
-        self.mark_held_elsewhere(key.digest().token(), Some(entry.version));
+        self.entries.mark_held_elsewhere(key.digest().token(), Some(entry.version));
         applied
     }
 
@@ -142,9 +142,9 @@ impl Shard {
     /// if no disk admits it, if it would be a spare copy, or if the entry is superseded.
     fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        if !self.table.has_disks()
+        if !self.entries.table.has_disks()
             || self.is_outdated(ctx, key, entry.version)
-            || self.is_spare(key.partition(), key.as_bytes())
+            || self.entries.is_spare(key.partition(), key.as_bytes())
         {
             return None;
         }
@@ -153,7 +153,7 @@ impl Shard {
 
     /// Replaces the witness record of an entry by a stub, if a disk takes its value without evicting another.
     pub(super) fn restore_on_disk(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> bool {
-        if !self.table.has_disks() || !self.table.disks().tier_for(key.partition()).has_free_space() {
+        if !self.entries.table.has_disks() || !self.entries.table.disks().tier_for(key.partition()).has_free_space() {
             return false;
         }
 
@@ -162,16 +162,16 @@ impl Shard {
 
         let stub = Entry { version, body: Body::Item(Item { value: Bytes::new(), ..item }) };
         let is_stored = self.put_on_disk(ctx, key, None, &(&stub).into(), at);
-        self.table.disks().tier_at(at).release(at);
+        self.entries.table.disks().tier_at(at).release(at);
         is_stored
     }
 
     /// Queues a value for a disk, and returns its extent with one reference. Returns `None` if no disk admits it.
     fn queue_value(&self, ctx: AccessContext, key: &KeyRef<'_>, version: Version, item: &Item) -> Option<Extent> {
-        let tier = self.table.disks().tier_for(key.partition());
+        let tier = self.entries.table.disks().tier_for(key.partition());
         let now_s = second_of(ctx.now);
         let value_len = item.value.len();
-        let stream = WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false };
+        let stream = WriteStream { pool: self.entries.pool_of(key.as_bytes()), promoted: false };
         if !self.config.evict
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)
@@ -196,18 +196,18 @@ impl Shard {
         to: Version,
         expiry: Expiry,
     ) -> Option<ApplyOutcome> {
-        if let Err(promised) = self.table.promise(key.partition(), to.ballot) {
+        if let Err(promised) = self.entries.table.promise(key.partition(), to.ballot) {
             return Some(ApplyOutcome::Fenced(promised));
         }
-        let Some(addr) = self.find_live(ctx, key, false) else {
+        let Some(addr) = self.entries.find_live(ctx, key, false) else {
             let witness = self.live_witness(ctx, key).filter(|held| held.version == from || held.version >= to)?;
             return Some(self.put_witness(ctx, key, Witness { version: to, expiry, ..witness }));
         };
-        if self.version(addr) >= to {
+        if self.entries.version(addr) >= to {
             return Some(ApplyOutcome::Superseded);
         }
 
-        let mut entry = self.table.entry(addr);
+        let mut entry = self.entries.table.entry(addr);
         if entry.version != from {
             return None;
         }
@@ -217,7 +217,7 @@ impl Shard {
         entry.version = to;
 
         let entry = EntryRef::from(&entry);
-        Some(match self.record(addr).disk() {
+        Some(match self.entries.record(addr).disk() {
             Some(at) => self.apply_on_disk(ctx, key, &entry, at),
             None => self.apply(ctx, key, None, &entry, to.stamp),
         })
@@ -225,20 +225,24 @@ impl Shard {
 
     /// Writes the value at `from` to its disk again. Without the value, or without free space, its item is evicted.
     pub(crate) fn move_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, from: Extent, value: Option<Bytes>) {
-        let Some(addr) = self.stubs().find_with(ctx, key, from) else { return };
-        let tier = self.table.disks().tier_at(from);
-        let stream = self.stream_of(addr);
+        let Some(addr) = self.entries.stubs().find_with(ctx, key, from) else { return };
+        let tier = self.entries.table.disks().tier_at(from);
+        let stream = self.entries.stream_of(addr);
 
         if let Some(value) = value
-            && let Some(to) =
-                tier.append(stream, self.stubs().describe(addr, from, value), WriteReason::Moved, second_of(ctx.now))
+            && let Some(to) = tier.append(
+                stream,
+                self.entries.stubs().describe(addr, from, value),
+                WriteReason::Moved,
+                second_of(ctx.now),
+            )
         {
-            set_disk(self.table.bytes_mut(addr), to.addr);
-            set_frequency(self.table.bytes_mut(addr), 0);
+            set_disk(self.entries.table.bytes_mut(addr), to.addr);
+            set_frequency(self.entries.table.bytes_mut(addr), 0);
             return;
         }
 
         tier.count_evicted(from);
-        self.drop_stub(ctx, addr);
+        self.evictor.drop_stub(&mut self.entries, ctx, addr);
     }
 }

@@ -8,6 +8,8 @@
 
 use std::hint::black_box;
 
+use super::entries::Entries;
+use super::eviction::Evictor;
 use super::{MaintenanceCursor, Shard, SweepCursor};
 use crate::records::{AccessContext, Addr, PREFETCH_KEYS_MAX, Queue, RecordTable, second_of};
 use crate::scan::ScanBudget;
@@ -43,16 +45,16 @@ impl Shard {
         let mut swept = SweepProgress::default();
         let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
         // If the segment was reused since the last call, the saved offset is meaningless.
-        if offset > 0 && self.table.segments().get(number).generation() != generation {
+        if offset > 0 && self.entries.table.segments().get(number).generation() != generation {
             offset = 0;
         }
 
-        while number < self.table.segments().end() && swept.examined < examined_max {
-            let is_in_use = self.table.segments().is_in_use(number);
+        while number < self.entries.table.segments().end() && swept.examined < examined_max {
+            let is_in_use = self.entries.table.segments().is_in_use(number);
             if offset == 0 && is_in_use {
                 swept.examined += 1;
             }
-            if is_in_use && (offset > 0 || may_hold_dead(&self.table, ctx, number)) {
+            if is_in_use && (offset > 0 || may_hold_dead(&self.entries.table, ctx, number)) {
                 let is_from_start = offset == 0;
                 let left = examined_max - swept.examined;
                 let reached_end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
@@ -61,26 +63,26 @@ impl Shard {
                 }
                 // Only a scan that ran in one go counts as complete: records may have changed between two calls.
                 if is_from_start {
-                    self.finish_scan(ctx, number);
+                    self.evictor.finish_scan(&mut self.entries, ctx, number);
                 }
             }
             number += 1;
             offset = 0;
         }
 
-        self.table.meter().add(swept.examined);
-        swept.finished = number >= self.table.segments().end();
+        self.entries.table.meter().add(swept.examined);
+        swept.finished = number >= self.entries.table.segments().end();
         self.sweep_from = if swept.finished {
             SweepCursor::default()
         } else {
-            SweepCursor { segment: number, generation: self.table.segments().get(number).generation(), offset }
+            SweepCursor { segment: number, generation: self.entries.table.segments().get(number).generation(), offset }
         };
         swept
     }
 
     /// Returns the most segments and records that a complete sweep examines.
     pub(crate) fn sweep_len(&self) -> usize {
-        self.table.logs().all().map(|log| log.segments() + log.records()).sum()
+        self.entries.table.logs().all().map(|log| log.segments() + log.records()).sum()
     }
 
     /// Visits up to `segments_max` segments from where the last call stopped, and scans those that are worth it, within
@@ -91,16 +93,16 @@ impl Shard {
         segments_max: usize,
         budget: &ScanBudget,
     ) -> MaintainProgress {
-        let end = self.table.segments().end();
-        let size = self.table.segments().size();
+        let end = self.entries.table.segments().end();
+        let size = self.entries.table.segments().size();
         let from = self.maintain_from.resume(ctx).map_or(end, |number| number.min(end));
 
         let mut bytes = 0;
         let mut removed = 0;
         let mut number = from;
         while number < end && ((number - from) as usize) < segments_max && bytes < SCAN_BYTES_MAX {
-            if is_worth_scanning(&self.table, ctx, number) {
-                removed += self.reclaim_dead_in(ctx, number);
+            if is_worth_scanning(&self.entries.table, ctx, number) {
+                removed += self.evictor.reclaim_dead_in(&mut self.entries, ctx, number);
                 bytes += size;
             }
 
@@ -116,49 +118,19 @@ impl Shard {
             self.maintain_from.began_at = None;
         }
 
-        self.drop_old_tombstones(ctx);
-        self.cap_tombstones(ctx);
-        self.compact_in_background(ctx, COMPACT_BYTES_MAX);
-        self.compact_stubs(ctx);
+        self.entries.drop_old_tombstones(ctx);
+        self.entries.cap_tombstones(ctx);
+        self.evictor.compact_in_background(&mut self.entries, ctx, COMPACT_BYTES_MAX);
+        self.entries.compact_stubs(ctx);
 
-        let witnesses = self.table.witnesses().len();
-        self.witness_remover().sweep(ctx);
-        removed += witnesses - self.table.witnesses().len();
+        let witnesses = self.entries.table.witnesses().len();
+        self.entries.witness_remover().sweep(ctx);
+        removed += witnesses - self.entries.table.witnesses().len();
 
-        self.report_usage();
+        self.entries.report_usage();
         self.hot.age_if_due(second_of(ctx.now));
 
         MaintainProgress { segments: (number - from) as usize, removed, finished }
-    }
-
-    /// Reclaims all dead records of a segment, and returns how many there were.
-    pub(super) fn reclaim_dead_in(&mut self, ctx: AccessContext, number: u32) -> usize {
-        let mut dead = self.table.addrs_in(number);
-        dead.retain(|&addr| self.examine(ctx, addr));
-
-        // Neighbours in a segment are far apart in the index.
-        for group in dead.chunks(PREFETCH_KEYS_MAX) {
-            black_box(self.table.prefetch(group.iter().map(|&addr| self.record(addr).token())));
-            for &addr in group {
-                self.reclaim(ctx, addr);
-            }
-        }
-
-        self.finish_scan(ctx, number);
-        dead.len()
-    }
-
-    /// Counts a record as examined, and returns whether it is to be reclaimed.
-    fn examine(&mut self, ctx: AccessContext, addr: Addr) -> bool {
-        let record = self.record(addr);
-        if record.is_removed() {
-            return false;
-        }
-
-        let is_dead = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
-        let outcome = if is_dead { SweepOutcome::Reclaimed } else { SweepOutcome::Kept };
-        self.counters.count_examined(&self.table, addr, outcome);
-        is_dead
     }
 
     /// Reclaims the dead records of a segment from `offset` on, examining at most `left`. Returns true at the segment's
@@ -171,7 +143,7 @@ impl Shard {
         mut left: usize,
         swept: &mut SweepProgress,
     ) -> bool {
-        while let Some(at) = self.table.segments().get(number).record_from(*offset) {
+        while let Some(at) = self.entries.table.segments().get(number).record_from(*offset) {
             *offset = at;
             if left == 0 {
                 return false;
@@ -179,33 +151,67 @@ impl Shard {
             left -= 1;
             swept.examined += 1;
 
-            let addr = self.table.segments().addr(number, at);
-            *offset = self.table.segments().get(number).next_offset(at);
-            if self.examine(ctx, addr) {
-                self.reclaim(ctx, addr);
+            let addr = self.entries.table.segments().addr(number, at);
+            *offset = self.entries.table.segments().get(number).next_offset(at);
+            if self.entries.examine(ctx, addr) {
+                self.entries.reclaim(ctx, addr);
                 swept.removed += 1;
             }
         }
         true
     }
 
-    fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
-        self.compactor.discount_dead_in(&self.table, ctx, number);
-        self.table.segment_mut(number).finish_scan(ctx.floors.everywhere, second_of(ctx.now));
-    }
-
     /// Reclaims the flushed entries in one of `parts` parts of the index, and returns how many entries it examined.
     /// Unlike a scan of segments, this cannot miss a record that moves between two calls.
     pub(crate) fn reclaim_flushed_in(&mut self, ctx: AccessContext, part: usize, parts: usize) -> usize {
-        let mut flushed = self.table.index().addrs_of_part(part, parts);
+        let mut flushed = self.entries.table.index().addrs_of_part(part, parts);
         let searched = flushed.len();
-        flushed.retain(|&addr| ctx.is_flushed(self.record(addr)));
+        flushed.retain(|&addr| ctx.is_flushed(self.entries.record(addr)));
 
         for addr in flushed {
-            self.counters.count_examined(&self.table, addr, SweepOutcome::Reclaimed);
-            self.reclaim(ctx, addr);
+            self.entries.counters.count_examined(&self.entries.table, addr, SweepOutcome::Reclaimed);
+            self.entries.reclaim(ctx, addr);
         }
         searched
+    }
+}
+
+impl Evictor {
+    /// Reclaims all dead records of a segment, and returns how many there were.
+    pub(super) fn reclaim_dead_in(&mut self, entries: &mut Entries, ctx: AccessContext, number: u32) -> usize {
+        let mut dead = entries.table.addrs_in(number);
+        dead.retain(|&addr| entries.examine(ctx, addr));
+
+        // Neighbours in a segment are far apart in the index.
+        for group in dead.chunks(PREFETCH_KEYS_MAX) {
+            black_box(entries.table.prefetch(group.iter().map(|&addr| entries.record(addr).token())));
+            for &addr in group {
+                entries.reclaim(ctx, addr);
+            }
+        }
+
+        self.finish_scan(entries, ctx, number);
+        dead.len()
+    }
+
+    fn finish_scan(&mut self, entries: &mut Entries, ctx: AccessContext, number: u32) {
+        self.compactor.discount_dead_in(&entries.table, ctx, number);
+        entries.table.segment_mut(number).finish_scan(ctx.floors.everywhere, second_of(ctx.now));
+    }
+}
+
+impl Entries {
+    /// Counts a record as examined, and returns whether it is to be reclaimed.
+    fn examine(&mut self, ctx: AccessContext, addr: Addr) -> bool {
+        let record = self.record(addr);
+        if record.is_removed() {
+            return false;
+        }
+
+        let is_dead = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
+        let outcome = if is_dead { SweepOutcome::Reclaimed } else { SweepOutcome::Kept };
+        self.counters.count_examined(&self.table, addr, outcome);
+        is_dead
     }
 }
 

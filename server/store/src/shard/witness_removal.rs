@@ -11,7 +11,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Token;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
-use super::Shard;
+use super::entries::Entries;
 use crate::records::{AccessContext, RecordTable, Witness};
 use crate::replication::WatermarkTable;
 use crate::scan::TokenRange;
@@ -59,7 +59,7 @@ impl WitnessSweep {
     }
 }
 
-impl Shard {
+impl Entries {
     pub(super) fn witness_remover(&mut self) -> WitnessRemover<'_> {
         WitnessRemover { table: &mut self.table, watermarks: &mut self.watermarks, sweep: &mut self.witness_sweep }
     }

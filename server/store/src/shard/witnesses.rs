@@ -53,31 +53,36 @@ impl Shard {
         state: WitnessState,
     ) -> ApplyOutcome {
         let BodyRef::Item(item) = entry.body else { panic!("only an item has a witness record") };
-        let witness = Witness::new(key.digest().token(), entry.version, item, self.namespace_of(key.as_bytes()), state);
+        let witness =
+            Witness::new(key.digest().token(), entry.version, item, self.entries.namespace_of(key.as_bytes()), state);
         self.put_witness(ctx, key, witness)
     }
 
     /// Stores a witness record if it is newer than its token's entry. Without memory, its version counts as evicted.
     pub(super) fn put_witness(&mut self, ctx: AccessContext, key: &KeyRef<'_>, witness: Witness) -> ApplyOutcome {
         let Witness { token, version, .. } = witness;
-        if self.is_superseded(key, self.version_of_token(token), version, version.stamp)
+        if self.is_superseded(key, self.entries.version_of_token(token), version, version.stamp)
             || ctx.flushes_all_keys(key.partition(), version.stamp)
         {
             return ApplyOutcome::Superseded;
         }
-        self.watermarks.unsettle_if_late(ctx.now, key.partition(), &witness.entry_with(ValueRef::Borrowed(&[])));
+        self.entries.watermarks.unsettle_if_late(
+            ctx.now,
+            key.partition(),
+            &witness.entry_with(ValueRef::Borrowed(&[])),
+        );
 
-        if self.reserve_space(ctx, &SpaceRequest::FOR_WITNESS).is_none() {
-            self.discard_token(token);
-            self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
+        if self.evictor.reserve_space(&mut self.entries, ctx, &SpaceRequest::FOR_WITNESS).is_none() {
+            self.entries.discard_token(token);
+            self.entries.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
             return ApplyOutcome::OutOfMemory;
         }
 
-        if let Some(older) = self.table.find_token(token) {
-            self.remove(older);
+        if let Some(older) = self.entries.table.find_token(token) {
+            self.entries.remove(older);
         }
-        self.table.put_witness(witness);
-        self.memory.unmap_excess(&mut self.table);
+        self.entries.table.put_witness(witness);
+        self.entries.memory.unmap_excess(&mut self.entries.table);
         ApplyOutcome::Stored
     }
 
@@ -93,12 +98,12 @@ impl Shard {
         let value_len = entry.value_len();
         let full = EntryRef::from(entry);
 
-        if self.spares.is_some()
-            && !self.table.has_disks()
+        if self.entries.spares.is_some()
+            && !self.entries.table.has_disks()
             && matches!(full.body, BodyRef::Item(_))
             && !self.make_space_without_loss(ctx, value_len)
             && popularity.frequency == 0
-            && self.is_spare(key.partition(), key.as_bytes())
+            && self.entries.is_spare(key.partition(), key.as_bytes())
         {
             return self.apply_witness(ctx, key, &full, WitnessState { value_len, popularity });
         }
@@ -111,10 +116,10 @@ impl Shard {
         let token = key.digest().token();
 
         // On its sender it may have replaced another key with this token, which a flush of its prefix does not cover.
-        if self.spares.is_some() && ctx.flushes(key, entry.version.stamp) {
+        if self.entries.spares.is_some() && ctx.flushes(key, entry.version.stamp) {
             self.put_witness(ctx, key, Witness::expired(token, entry.version));
         } else if let BodyRef::Item(item) = &entry.body
-            && self.table.witnesses().get(token).is_some_and(|witness| self.is_keeper_of(&witness))
+            && self.entries.table.witnesses().get(token).is_some_and(|witness| self.entries.is_keeper_of(&witness))
         {
             self.restore_value(ctx, key, entry.version, item.value, ValueOrigin::Recovered);
         }
@@ -141,17 +146,22 @@ impl Shard {
             let size = item_size(key.len(), value.len());
             let has_space =
                 self.is_worth_evicting_for(&witness, size, origin) || self.make_space_without_loss(ctx, value.len());
-            let is_spare = origin == ValueOrigin::Fetched && !self.is_keeper_of(&witness);
+            let is_spare = origin == ValueOrigin::Fetched && !self.entries.is_keeper_of(&witness);
             if !has_space || !self.restore_in_memory(ctx, key, &witness, value, is_spare) {
                 return RestoreOutcome::NoSpace;
             }
         }
 
-        self.counters.count_restored_value();
-        if let Some(spares) = &mut self.spares {
+        self.entries.counters.count_restored_value();
+        if let Some(spares) = &mut self.entries.spares {
             spares.on_restored();
         }
         RestoreOutcome::Stored
+    }
+
+    fn make_space_without_loss(&mut self, ctx: AccessContext, value_len: usize) -> bool {
+        let size = ValueSize::of(value_len, self.log_value_max);
+        self.evictor.make_space_without_loss(&mut self.entries, ctx, value_len, size)
     }
 
     /// Whether other items should go for the item of a witness record, which takes `bytes`.
@@ -161,11 +171,12 @@ impl Shard {
             ValueOrigin::Lent => false,
             ValueOrigin::HandedOver => {
                 let was_read = witness.state.popularity != Popularity::default();
-                let memory = self
-                    .memory
-                    .share()
-                    .saturating_sub(self.memory.overhead(&self.table) + self.memory.headroom(&self.table));
-                let is_within_part = self.spares.as_mut().is_none_or(|spares| spares.count_handed(bytes, memory));
+                let memory = self.entries.memory.share().saturating_sub(
+                    self.entries.memory.overhead(&self.entries.table)
+                        + self.entries.memory.headroom(&self.entries.table),
+                );
+                let is_within_part =
+                    self.entries.spares.as_mut().is_none_or(|spares| spares.count_handed(bytes, memory));
                 was_read || is_within_part
             }
         }
@@ -173,7 +184,7 @@ impl Shard {
 
     /// Returns the witness record of a key's token, unless it has expired or is flushed for this key.
     pub(super) fn live_witness(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<Witness> {
-        let witness = self.table.witnesses().get(key.digest().token())?;
+        let witness = self.entries.table.witnesses().get(key.digest().token())?;
         (!witness.expiry.is_past(ctx.now) && !ctx.flushes(key, witness.version.stamp)).then_some(witness)
     }
 
@@ -186,10 +197,11 @@ impl Shard {
         value: ValueRef<'_>,
         is_spare: bool,
     ) -> bool {
-        let Placement { queue, frequency } = self.place_restored(key, witness, value.len(), is_spare);
+        let Placement { queue, frequency } =
+            self.evictor.place_restored(&self.entries, key, witness, value.len(), is_spare);
 
         let entry = &witness.entry_with(value);
-        let term = self.table.acquire_term(witness.version.ballot);
+        let term = self.entries.table.acquire_term(witness.version.ballot);
         let size = ValueSize::of(value.len(), self.log_value_max);
         let layout = RecordLayout::of(key, entry, term, size);
         let fetched = witness.state.popularity != Popularity::default();
@@ -200,24 +212,24 @@ impl Shard {
         if !is_stored {
             self.refuse(&draft);
         } else if queue.is_spare() {
-            self.mark_held_elsewhere(witness.token, Some(witness.version));
-            self.report_hot_spares();
+            self.entries.mark_held_elsewhere(witness.token, Some(witness.version));
+            self.entries.report_hot_spares();
         }
 
-        self.memory.unmap_excess(&mut self.table);
+        self.entries.memory.unmap_excess(&mut self.entries.table);
         is_stored
     }
 
     /// Adds the token and the value's length of each witness record that has become wanted since the last call.
     pub(crate) fn drain_wanted(&mut self, wanted: &mut Vec<(Token, usize)>) {
-        let Some(spares) = &mut self.spares else { return };
-        let witnesses = spares.drain_wanted().filter_map(|token| self.table.witnesses().get(token));
+        let Some(spares) = &mut self.entries.spares else { return };
+        let witnesses = spares.drain_wanted().filter_map(|token| self.entries.table.witnesses().get(token));
         wanted.extend(witnesses.map(|witness| (witness.token, witness.state.value_len)));
     }
 
     /// Adds the eviction notices since the last call.
     pub(crate) fn drain_notices(&mut self, notices: &mut Vec<(Token, Version)>) {
-        if let Some(spares) = &mut self.spares {
+        if let Some(spares) = &mut self.entries.spares {
             spares.drain_notices(notices);
         }
     }
@@ -225,63 +237,35 @@ impl Shard {
     /// Handles the notice that the item of this version is gone. Its witness record is needless, and an older item is
     /// outdated.
     pub(crate) fn on_eviction_notice(&mut self, token: Token, version: Version) {
-        match self.table.find_token(token) {
-            Some(addr) if self.record(addr).is_item() && self.version(addr) < version => self.discard(addr),
+        match self.entries.table.find_token(token) {
+            Some(addr) if self.entries.record(addr).is_item() && self.entries.version(addr) < version => {
+                self.entries.discard(addr)
+            }
             Some(_) => {}
-            None => self.witness_remover().evict(token, version),
+            None => self.entries.witness_remover().evict(token, version),
         }
     }
 
     /// Returns the sorted tokens of a range's witness records for which this node is a keeper.
     pub(crate) fn lacking_values(&self, range: TokenRange) -> Vec<Token> {
-        let witnesses = witnesses_in(&self.table, range).into_iter();
-        witnesses.filter(|witness| self.is_keeper_of(witness)).map(|witness| witness.token).collect()
+        let witnesses = witnesses_in(&self.entries.table, range).into_iter();
+        witnesses.filter(|witness| self.entries.is_keeper_of(witness)).map(|witness| witness.token).collect()
     }
 
     /// Replaces a key's item by a witness record, whichever replica this node is.
     pub(crate) fn drop_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
-        if let Some(addr) = self.find_live(ctx, key, false)
-            && self.record(addr).has_value()
+        if let Some(addr) = self.entries.find_live(ctx, key, false)
+            && self.entries.record(addr).has_value()
         {
-            self.drop_spare(addr);
-            self.memory.unmap_excess(&mut self.table);
+            self.entries.drop_spare(addr);
+            self.entries.memory.unmap_excess(&mut self.entries.table);
         }
     }
 
-    /// Makes [`Shard::gather_spares`] begin at the first segment.
+    /// Makes [`Evictor::gather_spares`] begin at the first segment.
     pub(crate) fn search_for_spares(&mut self) {
-        if let Some(spares) = &mut self.spares {
+        if let Some(spares) = &mut self.entries.spares {
             spares.start_search();
         }
-    }
-
-    /// Moves the spare copies of the next segment out of the ordinary queues, or replaces them by witness records.
-    /// Returns how many may not be dropped yet, or `None` if the search is over.
-    pub(crate) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
-        let segments = self.table.segments();
-        let spares = self.spares.as_mut()?;
-        let number = spares.next_to_search(segments.end())?;
-        if !segments.is_mapped(number) || segments.get(number).queue().pool().is_none() {
-            return Some(0);
-        }
-
-        let mut staying = 0;
-        for addr in self.table.addrs_in(number) {
-            let record = self.record(addr);
-            let is_spare =
-                !record.is_removed() && record.has_value() && self.is_spare(record.partition(), record.key());
-            if !is_spare {
-                continue;
-            }
-
-            if self.may_drop(addr) {
-                self.requeue_spare(ctx, addr);
-            } else {
-                staying += 1;
-            }
-        }
-
-        self.memory.unmap_excess(&mut self.table);
-        Some(staying)
     }
 }

@@ -64,15 +64,15 @@ impl Shard {
         as_of: Stamp,
     ) -> ApplyOutcome {
         if let Some(ballot) = fence
-            && let Err(promised) = self.table.promise(key.partition(), ballot)
+            && let Err(promised) = self.entries.table.promise(key.partition(), ballot)
         {
             return ApplyOutcome::Fenced(promised);
         }
 
-        let located = self.locate(key);
-        let current = located.addr().map(|addr| StoredRecord { addr, version: self.version(addr) });
+        let located = self.entries.locate(key);
+        let current = located.addr().map(|addr| StoredRecord { addr, version: self.entries.version(addr) });
         let stored = match located {
-            TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),
+            TokenEntry::MaybeKeyless => self.entries.version_of_token(key.digest().token()),
             TokenEntry::Record(_) | TokenEntry::None => current.map(|current| current.version),
         };
         if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
@@ -80,9 +80,9 @@ impl Shard {
             return ApplyOutcome::Superseded;
         }
 
-        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        self.entries.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
         if current.is_none() && stored.is_some() {
-            self.discard_colliding(key);
+            self.entries.discard_colliding(key);
         }
 
         // A leader that only adopts an entry into its term leaves the stamp as it is.
@@ -91,7 +91,7 @@ impl Shard {
         }
 
         // An unchanged cas token means that the value is unchanged.
-        let amends = current.is_some_and(|current| same_value(self.record(current.addr), entry));
+        let amends = current.is_some_and(|current| same_value(self.entries.record(current.addr), entry));
         let kind = if amends { WriteKind::Amend } else { WriteKind::Replicate };
         match self.put(ctx, key, current, entry, kind) {
             Ok(_) => {
@@ -102,10 +102,10 @@ impl Shard {
             }
             Err(error) => {
                 // A cache may miss, but must not return stale data.
-                self.discard_token(key.digest().token());
+                self.entries.discard_token(key.digest().token());
 
                 // The entry shows that its term has begun, even though it is not stored.
-                let _ = self.table.follow_term(key.partition(), entry.version.ballot);
+                let _ = self.entries.table.follow_term(key.partition(), entry.version.ballot);
                 error.into()
             }
         }
@@ -114,10 +114,10 @@ impl Shard {
     /// Keeps an evicted entry that a leader has sent again from counting twice in its partition's history.
     #[cold]
     fn on_copy_restored(&mut self, key: &KeyRef<'_>, version: Version) {
-        let mark = self.watermarks.eviction_mark(key.partition());
+        let mark = self.entries.watermarks.eviction_mark(key.partition());
         // If the leader has given it a later ballot, it is new to all replicas.
         if version.ballot <= mark.ballot && version.stamp <= mark.stamp {
-            self.table.remove_from_history(key.digest().token(), version);
+            self.entries.table.remove_from_history(key.digest().token(), version);
         }
     }
 
@@ -127,13 +127,13 @@ impl Shard {
     pub(super) fn is_superseded(&self, key: &KeyRef<'_>, stored: Option<Version>, new: Version, as_of: Stamp) -> bool {
         match stored {
             Some(stored) => stored >= new,
-            None => self.watermarks.may_have_evicted(key.partition(), Version { stamp: as_of, ..new }),
+            None => self.entries.watermarks.may_have_evicted(key.partition(), Version { stamp: as_of, ..new }),
         }
     }
 
     /// Returns whether a version is flushed, or must not replace the entry of its key's token.
     pub(super) fn is_outdated(&self, ctx: AccessContext, key: &KeyRef<'_>, new: Version) -> bool {
-        let stored = self.version_of_token(key.digest().token());
+        let stored = self.entries.version_of_token(key.digest().token());
         self.is_superseded(key, stored, new, new.stamp) || ctx.flushes(key, new.stamp)
     }
 
@@ -148,14 +148,14 @@ impl Shard {
         kind: WriteKind,
     ) -> Result<Addr, WriteError> {
         debug_assert!(
-            current.is_none_or(|current| self.version(current.addr) == current.version),
+            current.is_none_or(|current| self.entries.version(current.addr) == current.version),
             "the record has not changed since it was found"
         );
         debug_assert!(current.is_none_or(|current| current.version < entry.version), "the version of a key only rises");
 
         let is_item = matches!(entry.body, BodyRef::Item(_));
         if is_item && key.len() + entry.value_len() > self.config.item_bytes_max {
-            self.counters.count_too_large();
+            self.entries.counters.count_too_large();
             return Err(WriteError::TooLarge);
         }
 
@@ -164,24 +164,24 @@ impl Shard {
             && let Some(addr) = self.overwrite(ctx, key, current, entry, kind)
         {
             if is_touch {
-                self.policies.extend_lifetime(&mut self.table, addr);
+                self.evictor.policies.extend_lifetime(&mut self.entries.table, addr);
             }
             return Ok(addr);
         }
 
         let addr = self.append(ctx, key, current.map(|current| current.addr), entry, kind, None)?;
         if is_touch {
-            self.policies.extend_lifetime(&mut self.table, addr);
+            self.evictor.policies.extend_lifetime(&mut self.entries.table, addr);
         }
-        self.cap_tombstones(ctx);
-        self.memory.unmap_excess(&mut self.table);
+        self.entries.cap_tombstones(ctx);
+        self.entries.memory.unmap_excess(&mut self.entries.table);
         Ok(addr)
     }
 
     /// Whether a client's command has kept the item's value. Adoption into a new term keeps the stamp too.
     #[inline(never)]
     fn is_touch(&self, current: StoredRecord, entry: &EntryRef<'_>) -> bool {
-        current.version.stamp != entry.version.stamp && same_value(self.record(current.addr), entry)
+        current.version.stamp != entry.version.stamp && same_value(self.entries.record(current.addr), entry)
     }
 
     /// Overwrites the stored item in place, if both are in the log, have the same ballot, and the new one is not
@@ -196,8 +196,8 @@ impl Shard {
     ) -> Option<Addr> {
         let BodyRef::Item(item) = &entry.body else { return None };
         let StoredRecord { addr, version } = current;
-        let Position { number, offset } = self.table.segments().split(addr);
-        let segment = self.table.segments().get(number);
+        let Position { number, offset } = self.entries.table.segments().split(addr);
+        let segment = self.entries.table.segments().get(number);
         let record = segment.record(offset);
         let queue = segment.queue();
 
@@ -209,7 +209,7 @@ impl Shard {
         if !is_log_only || !fits || version.ballot != entry.version.ballot {
             return None;
         }
-        if layout.expires() && !self.memory.can_track_expiry(&self.table, number) {
+        if layout.expires() && !self.entries.memory.can_track_expiry(&self.entries.table, number) {
             return None;
         }
 
@@ -221,16 +221,16 @@ impl Shard {
             bytes: (record.head_len() + record.value_len()) as u64,
             small: u64::from(queue.is_small()),
         };
-        self.memory.release_touch_reserve(&self.table, addr);
-        self.table.overwrite(addr, queue, version, &draft, &item.value);
-        self.memory.take_touch_reserve(&self.table, addr);
-        debug_assert_eq!(self.version(addr), entry.version, "the reused term stands for the new ballot");
+        self.entries.memory.release_touch_reserve(&self.entries.table, addr);
+        self.entries.table.overwrite(addr, queue, version, &draft, &item.value);
+        self.entries.memory.take_touch_reserve(&self.entries.table, addr);
+        debug_assert_eq!(self.entries.version(addr), entry.version, "the reused term stands for the new ballot");
 
         let after =
             ItemFootprint { size: item_size(key.len(), layout.value_len), bytes: layout.len() as u64, ..before };
-        self.counters.count_overwrite(&self.table, addr, &before, &after);
+        self.entries.counters.count_overwrite(&self.entries.table, addr, &before, &after);
         if !amends {
-            self.counters.count_new_item();
+            self.entries.counters.count_new_item();
         }
         self.schedule_reclaim(ctx, addr, &draft);
         Some(addr)
@@ -249,12 +249,12 @@ impl Shard {
         disk: Option<&Extent>,
     ) -> Result<Addr, WriteError> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
-        let current_item = current.map(|addr| self.record(addr)).filter(|current| is_item && current.is_item());
+        let current_item = current.map(|addr| self.entries.record(addr)).filter(|current| is_item && current.is_item());
         let amends = kind == WriteKind::Amend && current_item.is_some_and(|current| !ctx.is_dead(current));
         let history = history(ctx, current_item, amends);
 
         let size = ValueSize::of(entry.value_len(), self.log_value_max);
-        let term = self.table.acquire_term(entry.version.ballot);
+        let term = self.entries.table.acquire_term(entry.version.ballot);
         let layout = RecordLayout::of(key, entry, term, size);
         let layout = match disk {
             None => layout,
@@ -263,12 +263,12 @@ impl Shard {
         };
         let mut draft = Draft { key, entry, term, layout, size, disk, history };
 
-        let queue = self.queue_for(current, &mut draft);
+        let queue = self.evictor.queue_for(&mut self.entries, current, &mut draft);
         let Some(addr) = self.append_draft(ctx, queue, current, &mut draft, kind) else {
             return Err(self.refuse(&draft));
         };
         if is_item && !amends {
-            self.counters.count_new_item();
+            self.entries.counters.count_new_item();
         }
         Ok(addr)
     }
@@ -287,15 +287,16 @@ impl Shard {
         if !self.config.evict {
             self.set_claim(ctx, &mut need, current, draft, kind);
         }
-        let has_changed_records = self.reserve_space(ctx, &need)?;
+        let has_changed_records = self.evictor.reserve_space(&mut self.entries, ctx, &need)?;
         debug_assert!(
-            self.memory.used(&self.table) + need.large + need.extra <= self.memory.budget().bytes(),
+            self.entries.memory.used(&self.entries.table) + need.large + need.extra
+                <= self.entries.memory.budget().bytes(),
             "the budget covers the write"
         );
 
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
-        let current = if has_changed_records { self.find(draft.key) } else { current };
+        let current = if has_changed_records { self.entries.find(draft.key) } else { current };
         if was_stored && current.is_none() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
@@ -309,8 +310,8 @@ impl Shard {
             queue,
             head_len: draft.layout.head_len,
             len: draft.layout.len(),
-            large: if draft.size.is_large() { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
-            extra: self.table.index().growth_bytes(draft.key.digest().token()),
+            large: if draft.size.is_large() { self.entries.table.larges().cost(draft.entry.value_len()) } else { 0 },
+            extra: self.entries.table.index().growth_bytes(draft.key.digest().token()),
             claim: Claim::Any,
         };
         if draft.layout.expires() {
@@ -329,14 +330,14 @@ impl Shard {
         draft: &Draft<'_>,
     ) -> Addr {
         if let Some(current) = current {
-            debug_assert!(self.version(current) <= draft.entry.version, "no record replaces a newer one");
-            self.memory.release_touch_reserve(&self.table, current);
-            self.counters.count_remove(&self.table, current);
+            debug_assert!(self.entries.version(current) <= draft.entry.version, "no record replaces a newer one");
+            self.entries.memory.release_touch_reserve(&self.entries.table, current);
+            self.entries.counters.count_remove(&self.entries.table, current);
         }
-        let addr = self.table.append(ctx, queue, current, draft);
-        debug_assert_eq!(self.version(addr), draft.entry.version, "a record has the version of its entry");
-        self.counters.count_insert(&self.table, addr);
-        self.memory.take_touch_reserve(&self.table, addr);
+        let addr = self.entries.table.append(ctx, queue, current, draft);
+        debug_assert_eq!(self.entries.version(addr), draft.entry.version, "a record has the version of its entry");
+        self.entries.counters.count_insert(&self.entries.table, addr);
+        self.entries.memory.take_touch_reserve(&self.entries.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
         addr
     }
@@ -345,25 +346,25 @@ impl Shard {
     #[inline(always)]
     fn schedule_reclaim(&mut self, ctx: AccessContext, addr: Addr, draft: &Draft<'_>) {
         if draft.layout.expires() {
-            self.table.track_expiry(addr, second_of(ctx.now));
-            self.memory.unmap_excess(&mut self.table);
+            self.entries.table.track_expiry(addr, second_of(ctx.now));
+            self.entries.memory.unmap_excess(&mut self.entries.table);
         }
 
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
-            let number = self.table.segments().split(addr).number;
-            self.table.segment_mut(number).force_scan();
+            let number = self.entries.table.segments().split(addr).number;
+            self.entries.table.segment_mut(number).force_scan();
         }
     }
 
     /// Releases what was taken for a draft that found no memory, and counts the failure.
     #[cold]
     pub(super) fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
-        self.table.release_term(draft.term);
+        self.entries.table.release_term(draft.term);
         // Return the budget that was claimed for it.
-        self.memory.trim_budget(&self.table);
+        self.entries.memory.trim_budget(&self.entries.table);
 
         let is_item = matches!(draft.entry.body, BodyRef::Item(_));
-        self.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));
+        self.entries.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));
         WriteError::OutOfMemory
     }
 }

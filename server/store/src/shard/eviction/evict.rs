@@ -2,12 +2,13 @@
 
 use memring_protocol::key::KeyRef;
 
+use super::Evictor;
 use super::placement::Placement;
 use super::spare_queues::SpareAction;
 use crate::memory::DEFAULT_NAMESPACE;
 use crate::policy::QueueKind;
 use crate::records::{AccessContext, Addr, Queue, Tail, set_frequency};
-use crate::shard::Shard;
+use crate::shard::entries::Entries;
 
 /// The most records that one write moves before it evicts the oldest regardless. This bounds the time under the lock.
 const MOVES_MAX: u32 = 256;
@@ -69,37 +70,40 @@ impl EvictionWork {
     }
 }
 
-impl Shard {
+impl Evictor {
     /// Evicts from a pool that is above its maximum, up to twice the size of the write.
     #[cold]
     pub(super) fn enforce_pool_maximum(
         &mut self,
+        entries: &mut Entries,
         ctx: AccessContext,
         work: &mut EvictionWork,
         pool: usize,
         needed: usize,
     ) {
-        let excess = self.excess_of(pool, needed).min(2 * needed);
-        let target = self.table.pool_weight(pool).saturating_sub(excess);
-        while self.table.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
+        let excess = entries.excess_of(pool, needed).min(2 * needed);
+        let target = entries.table.pool_weight(pool).saturating_sub(excess);
+        while entries.table.pool_weight(pool) > target
+            && self.evict_from_pool(entries, ctx, work, pool) == TailStep::Done
+        {}
     }
 
     /// Does one step of eviction: items first, then stubs, then tombstones. Returns false if nothing may be dropped.
-    pub(super) fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if self.table.has_disks() && self.has_too_many_stubs() {
+    pub(super) fn evict_step(&mut self, entries: &mut Entries, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if entries.table.has_disks() && entries.has_too_many_stubs() {
             work.changed = true;
-            return self.evict_oldest_stub(ctx);
+            return self.evict_oldest_stub(entries, ctx);
         }
 
-        if self.config.evict {
-            if !self.table.witnesses().is_empty() && self.try_shed_witnesses(ctx, work) {
+        if self.is_enabled {
+            if !entries.table.witnesses().is_empty() && self.try_shed_witnesses(entries, ctx, work) {
                 return true;
             }
 
-            let step = if self.table.has_one_pool() {
-                self.evict_next(ctx, work, 0)
+            let step = if entries.table.has_one_pool() {
+                self.evict_next(entries, ctx, work, 0)
             } else {
-                self.evict_among_many(ctx, work)
+                self.evict_among_many(entries, ctx, work)
             };
             if step != TailStep::Empty {
                 return step == TailStep::Done;
@@ -108,20 +112,20 @@ impl Shard {
 
         // With eviction off, an item never displaces a tombstone, which keeps a deleted item from returning.
         work.changed = true;
-        if self.evict_oldest_stub(ctx) {
+        if self.evict_oldest_stub(entries, ctx) {
             return true;
         }
-        !work.is_in_advance && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
+        !work.is_in_advance && (self.is_enabled || work.for_tombstone) && entries.evict_oldest_tombstone()
     }
 
     /// Removes needless witness records before an item goes. After a futile search, the write tries no other.
     #[cold]
-    fn try_shed_witnesses(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if work.keeps_witnesses || self.has_excess_spares() {
+    fn try_shed_witnesses(&mut self, entries: &mut Entries, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if work.keeps_witnesses || entries.has_excess_spares() {
             return false;
         }
 
-        work.keeps_witnesses = !self.shed_witnesses(ctx);
+        work.keeps_witnesses = !entries.shed_witnesses(ctx);
         if !work.keeps_witnesses {
             work.bytes += BLOCK_COST_BYTES;
         }
@@ -130,91 +134,130 @@ impl Shard {
 
     /// Does one step of eviction among the spare copies if they are above their share, or else in a pool.
     #[cold]
-    fn evict_among_many(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> TailStep {
-        if self.excess_spares().is_none()
-            && let step @ (TailStep::Done | TailStep::Stuck) = self.evict_from_pool(ctx, work, self.victim_pool())
+    fn evict_among_many(&mut self, entries: &mut Entries, ctx: AccessContext, work: &mut EvictionWork) -> TailStep {
+        if entries.excess_spares().is_none()
+            && let step @ (TailStep::Done | TailStep::Stuck) =
+                self.evict_from_pool(entries, ctx, work, entries.victim_pool())
         {
             return step;
         }
 
-        let queue = self.excess_spares().or_else(|| self.any_spares());
-        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
+        let queue = entries.excess_spares().or_else(|| entries.any_spares());
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(entries, ctx, work, queue))
     }
 
     /// Does one step among the spare copies. Returns false if they are within their share.
     #[cold]
-    pub(super) fn shed_spare(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        self.excess_spares().is_some_and(|queue| self.step_tail(ctx, work, queue) == TailStep::Done)
+    pub(super) fn shed_spare(&mut self, entries: &mut Entries, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        entries.excess_spares().is_some_and(|queue| self.step_tail(entries, ctx, work, queue) == TailStep::Done)
     }
 
     /// Does one step of eviction in one of several pools.
     #[cold]
-    fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
-        let step = self.evict_next(ctx, work, pool);
-        self.report_pool_usage(pool);
+    fn evict_from_pool(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        pool: usize,
+    ) -> TailStep {
+        let step = self.evict_next(entries, ctx, work, pool);
+        entries.report_pool_usage(pool);
         step
     }
 
     #[inline(always)] // With one pool, the usual case, the queues are constants.
-    fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+    fn evict_next(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        pool: usize,
+    ) -> TailStep {
         // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
         let chosen = if work.is_exhausted() {
             Queue::small(pool)
         } else {
-            self.policies.next_queue(&self.table, self.memory.budget(), pool)
+            self.policies.next_queue(&entries.table, entries.memory.budget(), pool)
         };
-        match self.step_tail(ctx, work, chosen) {
-            TailStep::Empty => self.evict_from_any(ctx, work, pool),
+        match self.step_tail(entries, ctx, work, chosen) {
+            TailStep::Empty => self.evict_from_any(entries, ctx, work, pool),
             step => step,
         }
     }
 
     /// Does one step in the first queue of a pool that has a segment, which may hold only garbage.
     #[cold]
-    fn evict_from_any(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+    fn evict_from_any(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        pool: usize,
+    ) -> TailStep {
         let queues = [Queue::small(pool), Queue::main(pool), Queue::light(pool)];
-        let queue = queues.into_iter().find(|queue| self.table.log(*queue).segments() > 0);
-        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
+        let queue = queues.into_iter().find(|queue| entries.table.log(*queue).segments() > 0);
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(entries, ctx, work, queue))
     }
 
-    fn step_tail(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue) -> TailStep {
-        match self.table.tail(queue) {
+    fn step_tail(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        queue: Queue,
+    ) -> TailStep {
+        match entries.table.tail(queue) {
             Tail::Empty => TailStep::Empty,
             Tail::Garbage(bytes) => {
                 work.bytes += bytes / GARBAGE_DISCOUNT;
                 TailStep::Done
             }
-            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr) => TailStep::Done,
+            Tail::Live(addr) if self.process_oldest(entries, ctx, work, queue, addr) => TailStep::Done,
             Tail::Live(_) => TailStep::Stuck,
         }
     }
 
     /// Reclaims, reinserts, promotes or evicts the oldest record of a queue. Returns false if it must stay where it is.
-    fn process_oldest(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, addr: Addr) -> bool {
-        let fate = self.fate_of_oldest(ctx, work, queue, addr);
+    fn process_oldest(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        queue: Queue,
+        addr: Addr,
+    ) -> bool {
+        let fate = self.fate_of_oldest(entries, ctx, work, queue, addr);
         work.bytes += EXAMINE_COST_BYTES;
         if matches!(fate, Fate::Wait) {
             return false;
         }
 
-        self.policies.count_advance(&self.table, self.memory.budget(), queue, addr);
+        self.policies.count_advance(&entries.table, entries.memory.budget(), queue, addr);
         work.changed = true;
         match fate {
             Fate::Reclaim => {
-                self.counters.count_eviction_reclaim(&self.table, addr);
-                self.reclaim(ctx, addr);
+                entries.counters.count_eviction_reclaim(&entries.table, addr);
+                entries.reclaim(ctx, addr);
             }
-            Fate::Reinsert(placement) => self.reinsert(ctx, work, addr, placement),
-            Fate::DropValue => self.drop_spare(addr),
-            Fate::Evict => self.evict(ctx, addr, queue),
+            Fate::Reinsert(placement) => self.reinsert(entries, ctx, work, addr, placement),
+            Fate::DropValue => entries.drop_spare(addr),
+            Fate::Evict => self.evict(entries, ctx, addr, queue),
             Fate::Wait => {}
         }
         true
     }
 
     #[inline(always)]
-    fn fate_of_oldest(&self, ctx: AccessContext, work: &EvictionWork, queue: Queue, addr: Addr) -> Fate {
-        let record = self.record(addr);
+    fn fate_of_oldest(
+        &self,
+        entries: &Entries,
+        ctx: AccessContext,
+        work: &EvictionWork,
+        queue: Queue,
+        addr: Addr,
+    ) -> Fate {
+        let record = entries.record(addr);
         if ctx.is_dead(record) {
             return Fate::Reclaim;
         }
@@ -222,90 +265,99 @@ impl Shard {
         let mut reinsertion =
             self.policies.of_queue(queue).reinsertion(queue.kind(), record.frequency()).map(|to| Placement {
                 queue: match to.queue {
-                    QueueKind::Main => self.main_queue_for(addr),
+                    QueueKind::Main => entries.main_queue_for(addr),
                     kind => queue.pool().map_or(queue, |pool| Queue::of(pool, kind)),
                 },
                 frequency: to.frequency,
             });
-        if self.spares.is_some() {
-            match self.spare_action(addr, reinsertion, work) {
+        if entries.spares.is_some() {
+            match self.spare_action(entries, addr, reinsertion, work) {
                 SpareAction::Proceed(proceeding) => reinsertion = proceeding,
                 SpareAction::Drop => return Fate::DropValue,
             }
         }
 
         match reinsertion {
-            Some(to) if !work.is_exhausted() && self.table.can_move_to(to.queue, record.len()) => Fate::Reinsert(to),
+            Some(to) if !work.is_exhausted() && entries.table.can_move_to(to.queue, record.len()) => Fate::Reinsert(to),
             Some(_) if work.is_in_advance => Fate::Wait,
             _ => Fate::Evict,
         }
     }
 
-    pub(super) fn main_queue_for(&self, addr: Addr) -> Queue {
-        Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
-    }
-
-    fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: Addr, to: Placement) {
+    fn reinsert(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        addr: Addr,
+        to: Placement,
+    ) {
         // A long run of copies that have become the last ones would use up the quota, and the next would be evicted
         // although spare copies follow. So only the number of such moves is limited.
-        let is_last_copy = self.table.queue(addr).is_spare() && !to.queue.is_spare();
+        let is_last_copy = entries.table.queue(addr).is_spare() && !to.queue.is_spare();
         if !is_last_copy {
-            work.bytes += self.record(addr).len();
+            work.bytes += entries.record(addr).len();
         }
         work.moves += 1;
 
-        self.counters.count_move(&self.table, addr, to.queue);
-        let moved = self.table.relocate(ctx, addr, to.queue);
-        set_frequency(self.table.bytes_mut(moved), to.frequency);
+        entries.counters.count_move(&entries.table, addr, to.queue);
+        let moved = entries.table.relocate(ctx, addr, to.queue);
+        set_frequency(entries.table.bytes_mut(moved), to.frequency);
     }
 
     /// Evicts a key's item or witness record as if memory were full.
-    pub(crate) fn evict_key(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
-        match self.find_live(ctx, key, false) {
-            Some(addr) if self.record(addr).has_value() => self.evict(ctx, addr, self.table.queue(addr)),
+    pub(in crate::shard) fn evict_key(&mut self, entries: &mut Entries, ctx: AccessContext, key: &KeyRef<'_>) {
+        match entries.find_live(ctx, key, false) {
+            Some(addr) if entries.record(addr).has_value() => self.evict(entries, ctx, addr, entries.table.queue(addr)),
             Some(_) => {}
-            None => self.witness_remover().discard(key.digest().token()),
+            None => entries.witness_remover().discard(key.digest().token()),
         }
     }
 
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
-    fn evict(&mut self, ctx: AccessContext, addr: Addr, queue: Queue) {
-        if let Some(spares) = &mut self.spares {
+    fn evict(&mut self, entries: &mut Entries, ctx: AccessContext, addr: Addr, queue: Queue) {
+        if let Some(spares) = &mut entries.spares {
             spares.on_eviction(ctx.now);
         }
 
-        if !self.table.has_disks() || !self.demote(ctx, addr) {
-            self.record_eviction(ctx, addr, queue);
-            self.remove(addr);
+        if !entries.table.has_disks() || !entries.demote(ctx, addr) {
+            self.record_eviction(entries, ctx, addr, queue);
+            entries.remove(addr);
         }
     }
 
     /// Records the imminent eviction of a live item: for watchers, the eviction mark, the other replicas, the
     /// statistics and the ghost queue.
     #[inline(always)]
-    pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: Addr, queue: Queue) {
+    pub(super) fn record_eviction(&mut self, entries: &mut Entries, ctx: AccessContext, addr: Addr, queue: Queue) {
         if ctx.watches_evictions {
-            let listing = self.table.metadata(addr);
+            let listing = entries.table.metadata(addr);
             self.evictions.record(listing);
         }
 
-        let record = self.record(addr);
+        let record = entries.record(addr);
         let stamp = record.stamp();
-        self.watermarks.raise_evicted_upto(stamp);
-        if self.watermarks.is_replicated() {
-            self.mark_evicted(addr);
+        entries.watermarks.raise_evicted_upto(stamp);
+        if entries.watermarks.is_replicated() {
+            entries.mark_evicted(addr);
             debug_assert!(
-                self.watermarks.eviction_mark(self.record(addr).partition()).stamp >= stamp,
+                entries.watermarks.eviction_mark(entries.record(addr).partition()).stamp >= stamp,
                 "the mark covers what is evicted"
             );
 
-            if self.spares.is_some() {
-                self.announce_eviction(addr);
+            if entries.spares.is_some() {
+                entries.announce_eviction(addr);
             }
         }
 
-        self.counters.count_eviction(&self.table, ctx, addr, queue);
-        self.policies.remember_evicted(&self.table, addr, queue);
+        entries.counters.count_eviction(&entries.table, ctx, addr, queue);
+        self.policies.remember_evicted(&entries.table, addr, queue);
+    }
+}
+
+impl Entries {
+    pub(super) fn main_queue_for(&self, addr: Addr) -> Queue {
+        Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
     /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.

@@ -8,13 +8,55 @@
 
 use memring_protocol::popularity::Popularity;
 
+use super::Evictor;
 use crate::policy::FREQUENCY_MAX;
 use crate::records::{AccessContext, Addr, Queue, STUB_HEAD_BYTES_MAX, Tail, Witness, WitnessState, item_of};
 use crate::replication::popularity_of;
-use crate::shard::Shard;
 use crate::shard::demotion::{STUB_MOVES_MAX, STUBS_DIVISOR};
+use crate::shard::entries::Entries;
 
-impl Shard {
+impl Evictor {
+    /// Evicts an item whose value is only on disk.
+    pub(in crate::shard) fn drop_stub(&mut self, entries: &mut Entries, ctx: AccessContext, addr: Addr) {
+        if ctx.is_dead(entries.record(addr)) {
+            entries.reclaim(ctx, addr);
+            return;
+        }
+        self.record_eviction(entries, ctx, addr, Queue::STUBS);
+        entries.remove(addr);
+    }
+
+    /// Evicts the oldest stub, or skips the garbage before it. Returns false if no stub or witness record can be
+    /// evicted.
+    ///
+    /// A stub whose namespace is below its minimum share is reinserted instead, up to `STUB_MOVES_MAX` times in one
+    /// call. Witness records are evicted before stubs if there are too many of them, and otherwise only once no stub is
+    /// left.
+    #[cold]
+    pub(super) fn evict_oldest_stub(&mut self, entries: &mut Entries, ctx: AccessContext) -> bool {
+        if entries.has_too_many_witnesses() {
+            return entries.witness_remover().evict_oldest();
+        }
+
+        let mut moves = 0;
+        loop {
+            let addr = match entries.table.tail(Queue::STUBS) {
+                Tail::Empty => return self.is_enabled && entries.witness_remover().evict_oldest(),
+                Tail::Garbage(_) => return true,
+                Tail::Live(addr) => addr,
+            };
+            let is_spared = moves < STUB_MOVES_MAX && entries.is_below_minimum(entries.record(addr).key());
+            if !is_spared || !entries.memory.has_space_in(&mut entries.table, Queue::STUBS, STUB_HEAD_BYTES_MAX) {
+                self.drop_stub(entries, ctx, addr);
+                return true;
+            }
+            entries.table.relocate(ctx, addr, Queue::STUBS);
+            moves += 1;
+        }
+    }
+}
+
+impl Entries {
     /// Replaces an item by a witness record. The table of witness records may grow, so the caller must unmap a segment
     /// if the shard then exceeds its memory budget.
     pub(in crate::shard) fn drop_spare(&mut self, addr: Addr) {
@@ -38,49 +80,10 @@ impl Shard {
         self.report_hot_spares();
     }
 
-    /// Evicts an item whose value is only on disk.
-    pub(in crate::shard) fn drop_stub(&mut self, ctx: AccessContext, addr: Addr) {
-        if ctx.is_dead(self.record(addr)) {
-            self.reclaim(ctx, addr);
-            return;
-        }
-        self.record_eviction(ctx, addr, Queue::STUBS);
-        self.remove(addr);
-    }
-
     /// Returns whether stubs and witness records together exceed the part of the shard's memory that they may take.
     pub(super) fn has_too_many_stubs(&self) -> bool {
         let stub_bytes = self.table.log(Queue::STUBS).segments() * self.table.segments().size();
         stub_bytes + self.table.witnesses().bytes() > self.memory.share() / STUBS_DIVISOR
-    }
-
-    /// Evicts the oldest stub, or skips the garbage before it. Returns false if no stub or witness record can be
-    /// evicted.
-    ///
-    /// A stub whose namespace is below its minimum share is reinserted instead, up to `STUB_MOVES_MAX` times in one
-    /// call. Witness records are evicted before stubs if there are too many of them, and otherwise only once no stub is
-    /// left.
-    #[cold]
-    pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
-        if self.has_too_many_witnesses() {
-            return self.witness_remover().evict_oldest();
-        }
-
-        let mut moves = 0;
-        loop {
-            let addr = match self.table.tail(Queue::STUBS) {
-                Tail::Empty => return self.config.evict && self.witness_remover().evict_oldest(),
-                Tail::Garbage(_) => return true,
-                Tail::Live(addr) => addr,
-            };
-            let is_spared = moves < STUB_MOVES_MAX && self.is_below_minimum(self.record(addr).key());
-            if !is_spared || !self.memory.has_space_in(&mut self.table, Queue::STUBS, STUB_HEAD_BYTES_MAX) {
-                self.drop_stub(ctx, addr);
-                return true;
-            }
-            self.table.relocate(ctx, addr, Queue::STUBS);
-            moves += 1;
-        }
     }
 
     /// Returns whether a key's namespace is below its minimum share, measured in items and not in bytes. For example, a
