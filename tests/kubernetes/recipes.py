@@ -12,6 +12,9 @@ from release import NAME, Release
 # How much is written, as a multiple of all pods' memory.
 OVERFILL = 1.3
 
+# The log says for so many lost items what has become of them.
+EXPLAINED_MAX = 3
+
 
 def install(release: Release, product: str, memory_mib: int) -> None:
     """Runs the recipe's command with this release's name and a smaller memory."""
@@ -47,6 +50,9 @@ def check_rollout(
     release.run(f"kubectl rollout restart statefulset {NAME}")
     release.settle(3)
     after = stored_keys(release, before)
+
+    for key in sorted(set(before) - set(after))[:EXPLAINED_MAX]:
+        release.run(f"kubectl exec {NAME}-0 -- memring explain {key.decode()} || true")
 
     figure = f"{len(after)} of {len(before)} items kept through a rollout"
     release.figures.append(figure)
