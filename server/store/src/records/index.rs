@@ -153,7 +153,7 @@ impl Index {
     }
 
     /// Returns the address that most likely belongs to a token, without reading the record.
-    #[inline]
+    #[inline(always)]
     pub(super) fn probe(&self, token: Token) -> Option<Addr> {
         self.tables[self.table_of(token)].find(self.hash(token), |_| true)
     }

@@ -212,7 +212,8 @@ impl RecordTable {
     /// Returns the address of a key's record, which may be dead.
     #[inline(always)]
     pub(crate) fn find(&self, key: &KeyRef<'_>) -> Option<Addr> {
-        self.find_token(key.digest().token()).filter(|addr| self.record(*addr).has_key(key.as_bytes()))
+        let addr = self.find_token(key.digest().token())?;
+        self.record(addr).has_key(key.as_bytes()).then_some(addr)
     }
 
     #[inline(always)]

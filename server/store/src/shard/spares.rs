@@ -64,6 +64,7 @@ impl Entries {
         }
     }
 
+    #[inline(always)]
     pub(super) fn is_spare(&self, partition: Partition, key: &[u8]) -> bool {
         self.spares.as_ref().is_some_and(|spares| spares.ranks().is_spare(partition, self.namespace_of(key)))
     }

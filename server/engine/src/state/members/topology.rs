@@ -226,7 +226,7 @@ impl Topology {
     }
 
     /// Whether the sender of a request, whose config is `epoch`, has this partition on the same replicas.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {
         let Some(layout) = &self.layout else { return false };
         let previous = self.previous.as_ref().filter(|previous| previous.config.epoch == epoch);
