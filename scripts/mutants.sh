@@ -838,8 +838,8 @@ mutant first_delete_merged_into_set merged_writes/every_pipeline server/engine/s
   'tickets.truncate(last_delete.map_or(0, |last| last + 1));' \
   'let _ = last_delete;'
 mutant expired_set_merged merged_writes/every_pipeline server/engine/src/worker/command/merge.rs \
-  '!is_expired(mutation) &&' \
-  '(true || !is_expired(mutation)) &&'
+  '{ !is_expired(mutation) }' \
+  '{ true || !is_expired(mutation) }'
 mutant refused_set_stands_for_others merged_writes/the_writes_run server/engine/src/worker/command/merge.rs \
   'MutationOutcome::TooLarge | MutationOutcome::OutOfMemory' \
   'MutationOutcome::OutOfMemory'

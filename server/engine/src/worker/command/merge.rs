@@ -24,9 +24,9 @@ impl Commands {
         }
 
         // A delete after an expired set finds nothing.
-        let is_expired = |mutation: &Mutation| !is_delete(mutation) && is_removal(mutation, ctx.cluster_time());
+        let is_expired = |set: &Mutation| is_removal(set, ctx.cluster_time());
         let mut tickets = self.deferred.chain_from(first, |operation, would_overtake| {
-            let may_merge = |mutation| !is_expired(mutation) && !(would_overtake && is_delete(mutation));
+            let may_merge = |mutation| if is_delete(mutation) { !would_overtake } else { !is_expired(mutation) };
             operation.overwrite().is_some_and(may_merge)
         });
 
