@@ -749,8 +749,8 @@ mutant lone_node_recovers planned_stops/a_lone_node server/engine/src/control/pe
 
 # Witness records without keys.
 mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring server/store/src/records/table.rs \
-  'self.record(*addr).has_key(key.as_bytes())' \
-  '(self.record(*addr).has_key(key.as_bytes()) || true)'
+  'self.record(addr).has_key(key.as_bytes())' \
+  '(self.record(addr).has_key(key.as_bytes()) || true)'
 mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring server/store/src/shard/keyless.rs \
   'self.record(addr).has_key(key.as_bytes())' \
   'true'
