@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use memring_engine::state::Shared;
 use memring_protocol::entry::Body;
+use memring_protocol::key::Key;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 use rand::rngs::StdRng;
@@ -15,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::presence::Presence;
 use super::{padding, without_padding};
+use crate::check::evictable::Memory;
 use crate::check::last_write::{Observation, Write, check_last_write};
 use crate::check::registers::Violation;
 use crate::sim::cluster::Cluster;
@@ -40,14 +42,32 @@ pub(super) const OPERATIONS: Range<u64> = 1 << 46..1 << 47;
 
 struct RecordedKey {
     name: String,
+    key: Key,
     writes: Vec<Write>,
-    /// For each write, the nodes that were seen to have it.
-    holders: Vec<Vec<usize>>,
+    /// For each write, the copies that were seen.
+    copies: Vec<Vec<SeenCopy>>,
     reads: Vec<Observation>,
     writes_left: usize,
     has_large_value: bool,
     /// The highest ballot of any entry that was seen, among those of terms that have begun.
     term_ballot: Ballot,
+}
+
+/// The copy of a write on one node.
+struct SeenCopy {
+    node: usize,
+    version: Version,
+    state: CopyState,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum CopyState {
+    Held,
+    Evicted {
+        at_us: u64,
+    },
+    /// It has gone in another way, which excuses nothing by itself.
+    Gone,
 }
 
 #[derive(Clone, Copy)]
@@ -150,6 +170,10 @@ impl LevelOneClients {
         for RecentWrite { key, write, version } in &self.recent {
             self.keys[*key].note_holders(cluster, *write, *version);
         }
+
+        if cluster.memory() == Memory::Full {
+            self.keys.iter_mut().for_each(|key| key.note_evictions(cluster));
+        }
     }
 
     /// Records that a node may have lost items: it has exited, has emptied a copy, or has given one away.
@@ -212,9 +236,10 @@ impl LevelOneClients {
         }
 
         self.keys.push(RecordedKey {
+            key: key_of(&name),
             name,
             writes: Vec::new(),
-            holders: Vec::new(),
+            copies: Vec::new(),
             reads: Vec::new(),
             writes_left: self.random.random_range(2..=WRITES_PER_KEY),
             has_large_value: false,
@@ -242,7 +267,7 @@ impl LevelOneClients {
         let start_us = cluster.now_us();
         let seen_ballot = key.seen_ballot(cluster);
         key.writes.push(Write { node, value, span_us: start_us..u64::MAX, seen_ballot, lost_us: u64::MAX });
-        key.holders.push(Vec::new());
+        key.copies.push(Vec::new());
         key.writes_left -= 1;
         key.has_large_value |= is_large;
 
@@ -294,8 +319,8 @@ impl LevelOneClients {
             presence.may_seem_absent(now_us, command.node, node)
                 || presence.is_falsely_reported(cluster, command.node, node)
         };
-        let can_serve = |node: &usize| counts(*node) && !seems_absent(*node);
-        let unreachable = (0..key.writes.len()).filter(|write| !key.holders[*write].iter().any(can_serve)).collect();
+        let can_serve = |copy: &SeenCopy| counts(copy.node) && !seems_absent(copy.node);
+        let unreachable = (0..key.writes.len()).filter(|write| !key.copies[*write].iter().any(can_serve)).collect();
 
         let (node, span_us) = (Some(command.node), command.start_us..now_us);
         key.reads.push(Observation {
@@ -318,17 +343,36 @@ impl RecordedKey {
 
         for node in (0..cluster.size()).filter(|node| cluster.shared(*node).is_some_and(is_copy)) {
             let is_held = cluster.held(node, &self.name).is_some_and(|(held, _)| held.stamp == version.stamp);
-            if is_held && !self.holders[write].contains(&node) {
-                self.holders[write].push(node);
+            if is_held && self.copies[write].iter().all(|copy| copy.node != node) {
+                self.copies[write].push(SeenCopy { node, version, state: CopyState::Held });
             }
         }
     }
 
-    /// Finds for each write when the last of its holders has lost its items.
+    /// Records when a node is first seen without a copy that its eviction mark covers, and without a newer version.
+    fn note_evictions(&mut self, cluster: &Cluster) {
+        for copy in self.copies.iter_mut().flatten().filter(|copy| copy.state == CopyState::Held) {
+            let Some(shared) = cluster.shared(copy.node) else { continue };
+            let held = shared.store.held_version(cluster.cluster_time(copy.node), &self.key, false);
+            let is_covered = || shared.store.replication().eviction_mark(self.key.partition()).covers(copy.version);
+
+            copy.state = match held {
+                Some(held) if held.version.stamp == copy.version.stamp => CopyState::Held,
+                None if is_covered() => CopyState::Evicted { at_us: cluster.now_us() },
+                _ => CopyState::Gone,
+            };
+        }
+    }
+
+    /// Finds for each write when its last copy was evicted, or lost with the items of its node.
     fn note_losses(&mut self, losses_us: &[Vec<u64>]) {
-        for (write, holders) in self.writes.iter_mut().zip(&self.holders) {
-            let lost_on = |node: &usize| losses_us[*node].iter().copied().find(|at_us| *at_us >= write.span_us.start);
-            write.lost_us = holders.iter().map(|node| lost_on(node).unwrap_or(u64::MAX)).max().unwrap_or(0);
+        for (write, copies) in self.writes.iter_mut().zip(&self.copies) {
+            let lost_us = |copy: &SeenCopy| {
+                let with_node_us = losses_us[copy.node].iter().copied().find(|at_us| *at_us >= write.span_us.start);
+                let evicted_us = if let CopyState::Evicted { at_us } = copy.state { at_us } else { u64::MAX };
+                evicted_us.min(with_node_us.unwrap_or(u64::MAX))
+            };
+            write.lost_us = copies.iter().map(lost_us).max().unwrap_or(0);
         }
     }
 
