@@ -14,7 +14,9 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_cluster::now::Mono;
-use memring_engine::worker::{Footprint, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, WindowShare, WorkerRequest};
+use memring_engine::worker::{
+    Footprint, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors, WindowShare, WorkerRequest,
+};
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::text::{Command, ErrorReply, Response, miss_line};
@@ -165,11 +167,11 @@ impl Replies {
         self.pipeline.may_start(footprint, command)
     }
 
-    pub(super) fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Vec<u64>> {
+    pub(super) fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Predecessors> {
         self.pipeline.predecessors(footprint, command)
     }
 
-    pub(super) fn mark_queued(&mut self, predecessors: &[u64]) {
+    pub(super) fn mark_queued(&mut self, predecessors: &Predecessors) {
         self.pipeline.mark_queued(predecessors);
     }
 

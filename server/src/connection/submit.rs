@@ -177,9 +177,10 @@ impl Connection {
         let predecessors = self.mailbox.replies.borrow().predecessors(&footprint, command).ok_or(Stall::InFlight)?;
 
         let ticket_of = |sequence: &u64| Ticket { connection: self.id, sequence: *sequence };
-        let after: SmallVec<[Ticket; 2]> = predecessors.iter().map(ticket_of).collect();
+        let after: SmallVec<[Ticket; 2]> = predecessors.sequences.iter().map(ticket_of).collect();
         let is_binary_touch = matches!(request, WorkerRequest::BinaryTouch(_));
-        let queued = WorkerRequest::Queued { command, after: &after, is_binary_touch };
+        let queued =
+            WorkerRequest::Queued { command, after: &after, extends_run: predecessors.extends_run, is_binary_touch };
         if self.start_operation(now, part, &queued, Some(footprint))? == RequestOutcome::Declined {
             return Err(Stall::InFlight);
         }

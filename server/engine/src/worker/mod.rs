@@ -47,14 +47,15 @@ use memring_protocol::text::{Command, MetaKey};
 use memring_store::disk::{DiskRead, LoadOutcome};
 
 pub use self::causes::{Cause, Causes};
+use self::command::Deferral;
 pub use self::command::{Extension, RejectReason};
 use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    Footprint, GetLimit, LongGet, LongGetPart, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, RequestOutcome,
-    RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetPart, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors,
+    RequestOutcome, RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
@@ -159,8 +160,8 @@ impl Worker {
                     return RequestOutcome::Declined;
                 }
             }
-            WorkerRequest::Queued { command, after, is_binary_touch } => {
-                if !self.on_queued(now, ticket, command, after, is_binary_touch, effects) {
+            WorkerRequest::Queued { command, after, extends_run, is_binary_touch } => {
+                if !self.on_queued(now, ticket, command, Deferral { after, extends_run, is_binary_touch }, effects) {
                     return RequestOutcome::Declined;
                 }
             }
@@ -195,13 +196,12 @@ impl Worker {
         now: Now,
         ticket: Ticket,
         command: &Command<'_>,
-        after: &[Ticket],
-        is_binary_touch: bool,
+        deferral: Deferral<'_>,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let mut is_queued = false;
         self.run_step(now, effects, |dispatcher, ctx| {
-            is_queued = dispatcher.commands.defer(ctx, ticket, command, after, is_binary_touch);
+            is_queued = dispatcher.commands.defer(ctx, ticket, command, deferral);
         });
 
         if is_queued && trace::is_on() {

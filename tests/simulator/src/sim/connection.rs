@@ -14,7 +14,7 @@ use memring_engine::worker::{
     needs_large_block,
 };
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
-use memring_protocol::text::{Command, ParseStep, Response, StoreVerb, TextLimits, parse, parse_core};
+use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse, parse_core};
 
 pub(super) use self::unanswered::UnansweredRequest;
 use super::network::Coverage;
@@ -190,7 +190,7 @@ impl Iteration<'_> {
             let frame = wire::text_request(line);
             self.open(operation);
             let command = &wire::command_of(&frame, &self.limits);
-            self.submit(&WorkerRequest::Queued { command, after, is_binary_touch: false });
+            self.submit(&WorkerRequest::Queued { command, after, extends_run: true, is_binary_touch: false });
         }
     }
 
@@ -346,10 +346,7 @@ impl Iteration<'_> {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
             WorkerRequest::Extension(_) => "on_extension",
-            WorkerRequest::Queued {
-                command: Command::Store { verb: StoreVerb::Set, .. } | Command::Delete { .. },
-                ..
-            } => "on_queued, overwrite",
+            WorkerRequest::Queued { extends_run: true, .. } => "on_queued, overwrite",
             WorkerRequest::Queued { .. } => "on_queued, other",
             WorkerRequest::BinaryTouch(_) => "on_binary_touch",
             WorkerRequest::LongGet(_) => "on_long_get",

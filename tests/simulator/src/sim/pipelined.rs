@@ -125,10 +125,12 @@ impl PipelinedClient {
         let predecessors = if may_start { None } else { Some(self.pipeline.predecessors(&footprint, &command)?) };
 
         let ticket_of = |sequence: &u64| self.tickets[*sequence as usize];
-        let after: Option<Vec<Ticket>> = predecessors.as_ref().map(|earlier| earlier.iter().map(ticket_of).collect());
+        let after: Option<Vec<Ticket>> =
+            predecessors.as_ref().map(|earlier| earlier.sequences.iter().map(ticket_of).collect());
         let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued {
             command: &command,
             after,
+            extends_run: predecessors.as_ref().is_some_and(|earlier| earlier.extends_run),
             is_binary_touch: false,
         });
         let ticket = iteration.receive_pipelined(self.first_operation + self.pipeline.next_sequence(), &request)?;

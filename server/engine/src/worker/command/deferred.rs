@@ -20,6 +20,14 @@ use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
 type Tickets = SmallVec<[Ticket; 1]>;
 
+/// The fields of [`WorkerRequest::Queued`](crate::worker::WorkerRequest::Queued) beside its command.
+#[derive(Clone, Copy)]
+pub(crate) struct Deferral<'a> {
+    pub(crate) after: &'a [Ticket],
+    pub(crate) extends_run: bool,
+    pub(crate) is_binary_touch: bool,
+}
+
 /// The operation of a command with one key, in owned form.
 #[derive(Debug)]
 pub(super) enum KeyOperation {
@@ -54,7 +62,7 @@ pub(super) struct DeferredCommand {
     pub(super) operation: KeyOperation,
     pub(super) plan: Plan,
     state: State,
-    /// When it arrived, if it is a plain set or delete that waits for no other kind of deferred command.
+    /// When it arrived, if it extends a run of plain sets and deletes.
     admitted: Option<Mono>,
 }
 
@@ -74,13 +82,12 @@ impl DeferredCommands {
         self.commands.is_empty()
     }
 
-    /// Holds an operation until all of `after`, which are in flight, have their responses.
-    pub(super) fn push(&mut self, now: Mono, ticket: Ticket, operation: KeyOperation, after: &[Ticket]) {
+    /// Holds an operation until its predecessors, which are in flight, have their responses.
+    pub(super) fn push(&mut self, now: Mono, ticket: Ticket, operation: KeyOperation, deferral: Deferral<'_>) {
+        let Deferral { after, extends_run, .. } = deferral;
         assert!(!after.is_empty(), "a deferred command waits for another");
 
-        let has_fixed_deadline = |earlier| self.commands.get(earlier).is_none_or(|earlier| earlier.admitted.is_some());
-        let admitted = (operation.overwrite().is_some() && after.iter().all(has_fixed_deadline)).then_some(now);
-
+        let admitted = extends_run.then_some(now);
         let command = DeferredCommand { operation, plan: Plan::Start, state: State::Blocked(after.into()), admitted };
         self.commands.insert(ticket, Box::new(command));
         for earlier in after {
@@ -127,7 +134,7 @@ impl DeferredCommands {
     }
 
     /// Returns `first` and the next commands of its key, as long as they wait only for each other and `accepts` them.
-    /// That also learns whether a command would start before an earlier one for another key, which a removal must not.
+    /// That also learns whether a command would overtake ready ones for other keys, which a removal must not.
     pub(super) fn chain_from(
         &self,
         first: Ticket,
@@ -136,12 +143,10 @@ impl DeferredCommands {
         let key = self.operation(first).key();
         let mut chain = Vec::new();
         let mut candidates = BTreeSet::from([first]);
-        let mut would_overtake = false;
 
         while let Some(ticket) = candidates.pop_first() {
-            let DeferredCommand { operation, plan, state, .. } = &*self.commands[&ticket];
+            let DeferredCommand { operation, plan, state, admitted } = &*self.commands[&ticket];
             if operation.key() != key {
-                would_overtake = true;
                 continue;
             }
 
@@ -149,13 +154,13 @@ impl DeferredCommands {
                 State::Blocked(after) => after.iter().all(|earlier| chain.binary_search(earlier).is_ok()),
                 State::Ready | State::Running => true,
             };
+            let would_overtake = self.has_ready() && admitted.is_none();
             if !is_next || !matches!(plan, Plan::Start) || !accepts(operation, would_overtake) {
                 break;
             }
 
             chain.push(ticket);
             candidates.extend(self.followers.get(&ticket).into_iter().flatten());
-            would_overtake |= self.has_ready();
         }
         chain
     }

@@ -33,6 +33,7 @@ use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Meta
 use self::admin::{StoreTask, request_drain};
 use self::call::MetaCall;
 use self::cluster_stats::{SumFormat, SumOp};
+pub(crate) use self::deferred::Deferral;
 use self::deferred::{DeferredCommands, KeyOperation};
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
@@ -161,14 +162,13 @@ impl Commands {
         }
     }
 
-    /// Holds a command back until the requests `after` are answered. Returns false if its connection must wait instead.
+    /// Holds a command back until its predecessors are answered. Returns false if its connection must wait instead.
     pub(crate) fn defer(
         &mut self,
         ctx: &Context<'_>,
         ticket: Ticket,
         command: &Command<'_>,
-        after: &[Ticket],
-        is_binary_touch: bool,
+        deferral: Deferral<'_>,
     ) -> bool {
         // These are checked when they start: a mirror's write has a deadline.
         let may_be_refused =
@@ -179,10 +179,10 @@ impl Commands {
 
         let Some(mut operation) = key_operation(ctx, ticket, command) else { return false };
         if let KeyOperation::GetAndTouch { wants_value, .. } = &mut operation {
-            *wants_value = !is_binary_touch || is_observed(ctx.shared);
+            *wants_value = !deferral.is_binary_touch || is_observed(ctx.shared);
         }
 
-        self.deferred.push(ctx.mono(), ticket, operation, after);
+        self.deferred.push(ctx.mono(), ticket, operation, deferral);
         true
     }
 

@@ -17,6 +17,8 @@ pub enum Footprint {
         hashes: SmallVec<[KeyHash; 2]>,
         /// Whether the command may change them.
         writes: bool,
+        /// Whether it is a plain set or delete.
+        overwrites: bool,
         /// Present for a quiet write.
         quiet: Option<QuietWrite>,
     },
@@ -40,8 +42,10 @@ impl Footprint {
     #[inline]
     pub(super) fn of(command: &Command<'_>, has_quiet_opcode: impl FnOnce() -> bool) -> Self {
         match command {
-            Command::Store { verb: StoreVerb::Set, key, quiet, .. } => Self::of_write(key, *quiet, CommandName::Set),
-            Command::Delete { key, quiet } => Self::of_write(key, *quiet, CommandName::Delete),
+            Command::Store { verb: StoreVerb::Set, key, quiet, .. } => {
+                Self::of_overwrite(key, *quiet, CommandName::Set)
+            }
+            Command::Delete { key, quiet } => Self::of_overwrite(key, *quiet, CommandName::Delete),
             Command::Version | Command::MetaNoop => Self::Fence,
             Command::Accepted { .. }
             | Command::ConfigGetCluster
@@ -52,13 +56,13 @@ impl Footprint {
                 Access::Read => {
                     // Any `mg` may take a lease, which changes the item. The client then gets a reply even with `q`.
                     let writes = matches!(command, Command::MetaGet(_));
-                    Self::Keys { hashes: hash_keys(command), writes, quiet: None }
+                    Self::Keys { hashes: hash_keys(command), writes, overwrites: false, quiet: None }
                 }
                 Access::Write => {
                     let has_quiet_flag = command.meta_request().is_some_and(MetaRequest::is_quiet);
                     let is_quiet = command.is_quiet() || has_quiet_flag || has_quiet_opcode();
                     let quiet = is_quiet.then(|| QuietWrite::of(command));
-                    Self::Keys { hashes: hash_keys(command), writes: true, quiet }
+                    Self::Keys { hashes: hash_keys(command), writes: true, overwrites: false, quiet }
                 }
                 // `stats` must count all earlier commands, and a flush must remove what they wrote.
                 Access::Any | Access::ListNodes | Access::FlushPrefix | Access::Administer | Access::AllKeys => {
@@ -68,11 +72,11 @@ impl Footprint {
         }
     }
 
-    /// A shortcut for the most frequent writes.
+    /// Returns the footprint of a plain set or delete.
     #[inline(always)]
-    fn of_write(key: &[u8], is_quiet: bool, name: CommandName) -> Self {
+    fn of_overwrite(key: &[u8], is_quiet: bool, name: CommandName) -> Self {
         let hashes = SmallVec::from_buf_and_len([hash_key(key), KeyHash(0)], 1);
-        Self::Keys { hashes, writes: true, quiet: is_quiet.then_some(QuietWrite(name)) }
+        Self::Keys { hashes, writes: true, overwrites: true, quiet: is_quiet.then_some(QuietWrite(name)) }
     }
 
     #[inline]
@@ -91,6 +95,11 @@ impl Footprint {
     #[inline]
     pub(super) fn writes(&self) -> bool {
         matches!(self, Self::Keys { writes: true, .. })
+    }
+
+    #[inline]
+    pub(super) fn is_overwrite(&self) -> bool {
+        matches!(self, Self::Keys { overwrites: true, .. })
     }
 
     #[inline]

@@ -19,7 +19,7 @@ use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetPart};
-pub use self::pipeline::{Pipeline, PipelineMemory};
+pub use self::pipeline::{Pipeline, PipelineMemory, Predecessors};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::{Extension, RejectReason};
 use crate::effect::Ticket;
@@ -44,6 +44,8 @@ pub enum WorkerRequest<'a> {
         command: &'a Command<'a>,
         /// Those others, which have no answer yet.
         after: &'a [Ticket],
+        /// See [`Predecessors::extends_run`].
+        extends_run: bool,
         /// Whether it would otherwise be a [`WorkerRequest::BinaryTouch`].
         is_binary_touch: bool,
     },

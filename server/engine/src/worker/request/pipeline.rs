@@ -6,9 +6,10 @@
 //! - one of them is a quiet write, and it is not the same quiet command. The client cannot wait for such a write, so
 //!   the node does. Otherwise the delete of a lock could overtake the set that the lock guards.
 //! - a fence lies between them, or it or one of them is a barrier.
-//! - it is a delete, and one of them has not started. A delete may release a lock, so it starts in its turn.
+//! - it is a delete, and one of them has not started. A delete may release a lock, so it starts in its turn. A run of
+//!   plain sets and deletes of one key counts as started with its first write.
 //!
-//! A command with one key that waits for that key is *queued* in the worker, behind its *predecessors*, and the
+//! A command with one key that waits for that key is *queued* in the worker, behind its [`Predecessors`], and the
 //! connection goes on. Any other command that must wait stops the connection.
 
 use std::collections::VecDeque;
@@ -29,6 +30,16 @@ const PIPELINE_KEYS_MAX: usize = 1024;
 /// window.
 const KEY_PREDECESSORS_MAX: usize = BATCH_MUTATIONS_MAX;
 
+/// The requests in flight that a queued command follows.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Predecessors {
+    /// The last write of its key stands for the commands of that key before it.
+    pub sequences: Vec<u64>,
+    /// Whether it is a plain set or delete behind only such writes of its key. A run of those needs few round trips, and
+    /// holds up no delete of another key, which would stall the pipelines of hot keys.
+    pub extends_run: bool,
+}
+
 #[derive(Debug)]
 struct PipelineSlot<T, R> {
     tag: T,
@@ -36,7 +47,9 @@ struct PipelineSlot<T, R> {
     footprint: Option<Footprint>,
     reply: Option<R>,
     reply_bytes: usize,
-    /// Whether it is among the predecessors of a queued command.
+    /// Whether it was queued, and extends no run.
+    is_deferred: bool,
+    /// Whether it is among the predecessors of such a command.
     is_awaited: bool,
 }
 
@@ -69,7 +82,7 @@ pub struct Pipeline<T, R> {
     keys_in_flight: usize,
     /// The requests in flight that may change their keys.
     writers: usize,
-    /// The requests in flight that are awaited. While there are none, no request is queued any more.
+    /// The requests in flight that are awaited. While there are none, no request is deferred any more.
     awaited: usize,
     waiting_bytes: usize,
 }
@@ -159,9 +172,8 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
     }
 
-    /// Returns the requests in flight that a command can be queued behind, or `None` if the connection must wait. The last
-    /// write of its key stands for the commands of that key before it.
-    pub fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Vec<u64>> {
+    /// Returns the requests in flight that a command can be queued behind, or `None` if the connection must wait.
+    pub fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Predecessors> {
         let has_space = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
         if !has_space || footprint.key_count() != 1 || self.next_reply() < self.fence_end {
             return None;
@@ -171,6 +183,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         let mut of_same_key = 0;
         let mut since_last_write = Vec::new();
         let mut all = Vec::new();
+        let mut extends_run = footprint.is_overwrite();
 
         for (sequence, slot) in (self.next_reply()..).zip(&self.slots) {
             let Some(earlier) = &slot.footprint else { continue };
@@ -186,11 +199,17 @@ impl<T: Copy, R> Pipeline<T, R> {
             } else if holds_back {
                 all.push(sequence);
             }
+
+            if conflicts || holds_back {
+                extends_run &= !holds_back && !slot.is_deferred && earlier.is_overwrite();
+            }
         }
 
         all.append(&mut since_last_write);
         all.sort_unstable();
-        (1..=KEY_PREDECESSORS_MAX).contains(&of_same_key).then_some(all)
+
+        let may_queue = of_same_key > 0 && (extends_run || of_same_key <= KEY_PREDECESSORS_MAX);
+        may_queue.then_some(Predecessors { sequences: all, extends_run })
     }
 
     /// Whether this request is in flight.
@@ -217,10 +236,15 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.push(tag, Some(footprint), None, 0)
     }
 
-    /// Records that a command is queued behind these requests.
-    pub fn mark_queued(&mut self, predecessors: &[u64]) {
+    /// Records that the request that was added last is queued.
+    pub fn mark_queued(&mut self, predecessors: &Predecessors) {
+        if predecessors.extends_run {
+            return;
+        }
+        self.slots.back_mut().expect("it has been added").is_deferred = true;
+
         let first = self.next_reply();
-        for sequence in predecessors {
+        for sequence in &predecessors.sequences {
             let slot = &mut self.slots[(sequence - first) as usize];
             self.awaited += usize::from(!slot.is_awaited);
             slot.is_awaited = true;
@@ -267,7 +291,7 @@ impl<T: Copy, R> Pipeline<T, R> {
             return false;
         }
 
-        // Only the same command has started behind a quiet write, so the newest stands for all unless some are queued.
+        // Only the same command has started behind a quiet write, so the newest stands for all unless some are deferred.
         let mut in_flight = self.slots.iter().rev().filter_map(|slot| slot.footprint.as_ref());
         let holds_back = |earlier| is_other_quiet_write(earlier, footprint);
         if self.awaited == 0 { in_flight.next().is_some_and(holds_back) } else { in_flight.any(holds_back) }
@@ -277,7 +301,14 @@ impl<T: Copy, R> Pipeline<T, R> {
     fn push(&mut self, tag: T, footprint: Option<Footprint>, reply: Option<R>, reply_bytes: usize) -> u64 {
         let sequence = self.next;
         self.next += 1;
-        self.slots.push_back(PipelineSlot { tag, footprint, reply, reply_bytes, is_awaited: false });
+        self.slots.push_back(PipelineSlot {
+            tag,
+            footprint,
+            reply,
+            reply_bytes,
+            is_deferred: false,
+            is_awaited: false,
+        });
         sequence
     }
 }
@@ -298,7 +329,9 @@ mod tests {
     fn footprint(text: &str) -> Footprint {
         let keys = |list: &str| list.split(',').map(|key| KeyHash(key.parse().expect("a number"))).collect();
         match text.split_once(':') {
-            Some((kind, list)) => Footprint::Keys { hashes: keys(list), writes: kind == "w", quiet: None },
+            Some((kind, list)) => {
+                Footprint::Keys { hashes: keys(list), writes: kind == "w", overwrites: false, quiet: None }
+            }
             None if text == "n" => Footprint::Nothing,
             None => Footprint::Barrier,
         }
@@ -359,7 +392,8 @@ mod tests {
             predecessors.iter().for_each(|predecessors| pipeline.mark_queued(predecessors));
             decision = match predecessors {
                 _ if may_start => "starts".to_owned(),
-                Some(all) => format!("follows {all:?}"),
+                Some(Predecessors { extends_run: true, .. }) => "queues".to_owned(),
+                Some(Predecessors { sequences, .. }) => format!("follows {sequences:?}"),
                 None => "waits".to_owned(),
             };
         }
@@ -375,6 +409,7 @@ mod tests {
             ("get a, touch a 1, incr a 1, get a, get a", "incr a 1", "follows [2, 3, 4]"),
             ("get a, touch a 1", "get a b", "waits"),
             ("get a, touch a 1", "delete b", "waits"),
+            ("set a 0 0 1, delete a, set a 0 0 1", "delete b", "starts"),
             ("get a, touch a 1", "cas b 0 -1 1 7", "waits"),
             ("get a, touch a 1, set b 0 0 1", "delete b", "follows [0, 2]"),
             ("get a, touch a 1 noreply", "get b", "waits"),
@@ -394,14 +429,14 @@ mod tests {
     fn only_the_same_quiet_command_overlaps_a_quiet_write() {
         for (in_flight, next, expected) in [
             ("set a 0 0 1 noreply", "set b 0 0 1 noreply", "starts"),
-            ("set a 0 0 1 noreply", "set a 0 0 1 noreply", "follows [0]"),
+            ("set a 0 0 1 noreply", "set a 0 0 1 noreply", "queues"),
             ("set a 0 0 1 noreply", "set b 0 0 1", "waits"),
             ("set a 0 0 1 noreply", "delete b noreply", "waits"),
             ("set a 0 0 1 noreply", "get b", "waits"),
             ("set a 0 0 1 noreply", "config drain", "waits"),
             ("set a 0 0 1 noreply", "mn", "starts"),
             ("set a 0 0 1", "delete b noreply", "starts"),
-            ("set a 0 0 1", "delete a noreply", "follows [0]"),
+            ("set a 0 0 1", "delete a noreply", "queues"),
             ("set b 0 0 1, set a 0 0 1 noreply", "delete b", "follows [0, 1]"),
             ("set b 0 0 1, version", "delete b", "waits"),
             ("touch a 1 noreply", "touch b 2 noreply", "starts"),
@@ -495,6 +530,7 @@ mod tests {
         let many = |count: usize| Footprint::Keys {
             hashes: (0..count as u64).map(KeyHash).collect(),
             writes: false,
+            overwrites: false,
             quiet: None,
         };
         let mut pipeline = Pipeline::<(), ()>::default();
