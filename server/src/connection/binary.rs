@@ -1,7 +1,6 @@
 //! Serves the binary protocol by translating its requests into the commands of the text protocol.
 //!
-//! A function that returns a `Stall` says why the connection must wait. A finished request yields
-//! `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after them.
+//! A function that returns a `Stall` says why the connection must wait.
 //!
 //! A request with a large value waits (`block_wait`) until the budget for such values has space. A *guard* checks the
 //! rights of a restricted client.
@@ -11,6 +10,7 @@ use memring_engine::worker::{RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, ErrorReply, ParseStep, Response};
 
+use super::commands::HandledCommand;
 use super::demand::RequiredAccess;
 use super::input::Input;
 use super::pending::ReplyPart;
@@ -39,20 +39,17 @@ impl Connection {
         let mut meta_flags = MetaFlagBuffer::new();
         let step = parse(bytes, &self.thread.handler.limits, &mut meta_flags);
 
-        // memcached flushes its replies at a no-op, so the next request does not count as pipelined.
-        let is_meta_noop = matches!(step, BinaryStep::Command { command: Command::MetaNoop, .. });
-
-        let done = match step {
+        let handled = match step {
             BinaryStep::Incomplete { needed } => {
                 self.bytes_needed = needed;
                 if needs_large_block(needed, bytes.len()) { self.start_block(now, input) } else { Err(Stall::Input) }
             }
             BinaryStep::Command { consumed, command } => {
-                self.start_binary(now, &command, consumed).map(|()| (consumed, 0))
+                self.start_binary(now, &command, consumed).map(|()| HandledCommand::of(&command, consumed))
             }
             BinaryStep::TooLarge { consumed, swallow, key, removes } => {
                 let step = ParseStep::TooLarge { consumed, swallow, key, removes, quiet: false };
-                self.start_checked(now, step).map(|()| (consumed, swallow))
+                self.start_checked(now, step).map(|()| HandledCommand::refused(consumed, swallow))
             }
             BinaryStep::Refused { consumed, swallow, error, closes } => {
                 if closes {
@@ -61,14 +58,14 @@ impl Connection {
                     self.log_unsupported(bytes);
                 }
                 self.mailbox.replies.borrow_mut().reject(error);
-                Ok((consumed, swallow))
+                Ok(HandledCommand::refused(consumed, swallow))
             }
             BinaryStep::Close => {
                 self.closing.begin_for(CloseReason::Error);
                 Err(Stall::Input)
             }
         };
-        self.finish_step(now, input, done, is_meta_noop)
+        self.consume_or_stall(now, input, handled)
     }
 
     /// Logs advice for a client that sends a request that this node does not support.

@@ -1,9 +1,8 @@
 //! Parses the commands of the text protocol from the input, and runs them in order.
 //!
-//! The `advance_*` functions return why the connection cannot continue (a `Stall`), or `None` if it can. A finished
-//! command yields `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after
-//! them. Most clients never need the special cases: a *long get* has so many keys that it runs in parts, a *block* is
-//! a large value that is received into its own buffer, and a *guard* checks a restricted client's rights.
+//! The `advance_*` functions return why the connection cannot continue (a `Stall`), or `None` if it can. Most
+//! clients never need the special cases: a *long get* has so many keys that it runs in parts, a *block* is a large
+//! value that is received into its own buffer, and a *guard* checks a restricted client's rights.
 
 use memring_cluster::now::Now;
 use memring_engine::worker::{LongGet, RejectReason, WorkerRequest, needs_large_block};
@@ -12,12 +11,46 @@ use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::input::Input;
+use super::long_get::LongGetStart;
 use super::pending::ReplyPart;
 use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 
 /// Pipelined commands that are parsed and answered together.
 type Group<T> = SmallVec<[T; PREFETCH_KEYS_MAX]>;
+
+/// The command's name.
+const GET_WORDS_BEFORE_KEYS: usize = 1;
+
+/// The command's name and the exptime.
+const GAT_WORDS_BEFORE_KEYS: usize = 2;
+
+/// The two forms of [`Connection::advance_command`].
+const WITH_PREFIX: bool = true;
+const WITHOUT_PREFIX: bool = false;
+
+/// A command at the front that was started, answered or refused, and can leave the input.
+#[derive(Clone, Copy)]
+pub(super) struct HandledCommand {
+    /// Its bytes in the input.
+    consumed: usize,
+    /// The bytes of a refused value, which are discarded after those.
+    swallow: usize,
+    /// memcached flushes its replies at a no-op, so the next command does not count as pipelined.
+    is_noop: bool,
+}
+
+impl HandledCommand {
+    #[inline]
+    pub(super) fn of(command: &Command<'_>, consumed: usize) -> Self {
+        Self { consumed, swallow: 0, is_noop: matches!(command, Command::MetaNoop) }
+    }
+
+    #[inline]
+    pub(super) fn refused(consumed: usize, swallow: usize) -> Self {
+        Self { consumed, swallow, is_noop: false }
+    }
+}
 
 impl Connection {
     /// Runs commands from the front of the input until one stalls or the connection changes its mode.
@@ -32,7 +65,7 @@ impl Connection {
             } else if self.is_binary() {
                 self.advance_binary(now, input)
             } else {
-                self.advance_command::<false>(now, input)
+                self.advance_command::<WITHOUT_PREFIX>(now, input)
             };
             if stalled.is_some() {
                 break stalled;
@@ -62,15 +95,13 @@ impl Connection {
         if input.bytes().len() < self.bytes_needed || !self.thread.has_fast_path() || self.turn.is_reset() {
             return;
         }
-        if let Some((end, is_meta_noop)) = self.answer_leading(now, input.bytes()) {
-            input.consume(end, 0);
-            self.finish_command(now, is_meta_noop);
+        if let Some(last) = self.answer_leading(now, input.bytes()) {
+            self.consume_command(now, input, last);
         }
     }
 
-    /// Returns the input offset after the last answered command and whether that was an `mn`, or `None` if none was
-    /// answered.
-    fn answer_leading(&self, now: Now, bytes: &[u8]) -> Option<(usize, bool)> {
+    /// Returns the last command that was answered. Its bytes include those of the commands before it.
+    fn answer_leading(&self, now: Now, bytes: &[u8]) -> Option<HandledCommand> {
         let (mut commands, mut ends) = (Group::<Command<'_>>::new(), Group::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
@@ -87,7 +118,7 @@ impl Connection {
         let answer = |out: &mut _| self.answer_locally(now, &commands, None, allowance, out);
         let answered = self.mailbox.replies.borrow_mut().write_direct(answer);
         let last = answered.checked_sub(1)?;
-        Some((ends[last], commands[last] == Command::MetaNoop))
+        Some(HandledCommand::of(&commands[last], ends[last]))
     }
 
     /// Runs the command at the front. `PREFIXED` is for ports and users with a key prefix, so that other clients do not
@@ -97,99 +128,104 @@ impl Connection {
         if bytes.len() < self.bytes_needed && self.block_wait.is_none() {
             return Some(Stall::Input);
         }
-        let limits = &self.thread.handler.limits;
-        // memcached flushes its replies at `mn`, the meta no-op, so the next command does not count as pipelined.
-        let mut is_meta_noop = false;
         let mut prefixed = Vec::new();
-        let mut step = self.scanner.parse_core(bytes, limits);
+        let mut step = self.scanner.parse_core(bytes, &self.thread.handler.limits);
         if let Some(guard) = &self.guard {
             if PREFIXED {
                 step = self.prefix_keys(step, &mut prefixed);
             } else if guard.flush_scope().is_some() {
-                return self.advance_command::<true>(now, input);
+                return self.advance_command::<WITH_PREFIX>(now, input);
             }
             self.check_access(now, guard, &mut step);
         }
-        let done = match step {
+
+        let handled = match step {
             ParseStep::Incomplete { needed } => {
                 self.bytes_needed = needed;
-                match needs_large_block(needed, bytes.len()) {
-                    true => self.start_block(now, input),
-                    false if self.begins_long_line(input) => return None,
-                    false => Err(Stall::Input),
+                if needs_large_block(needed, bytes.len()) {
+                    self.start_block(now, input)
+                } else if self.try_begin_long_line(input) {
+                    return None;
+                } else {
+                    Err(Stall::Input)
                 }
             }
             ParseStep::Command { consumed, command: Command::Quit } => {
                 self.closing.begin();
-                Ok((consumed, 0))
+                Ok(HandledCommand::of(&Command::Quit, consumed))
             }
-            // One word, the command's name, precedes the keys.
             ParseStep::Command { consumed, command: ref command @ Command::Get { ref keys, .. } }
                 if self.is_long(keys) =>
             {
-                match self.start_or_part_size(now, command, keys.count()) {
-                    Ok(None) => Ok((consumed, 0)), // It has started as one request.
-                    Ok(Some(part_keys)) => {
-                        self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 1, part_keys)));
-                        return self.finish_command(now, false);
+                match self.start_long_get(now, command, keys.count()) {
+                    Ok(LongGetStart::Whole) => Ok(HandledCommand::of(command, consumed)),
+                    Ok(LongGetStart::InParts { part_keys }) => {
+                        self.run_in_parts(now, LongGet::new(&input.split(consumed), GET_WORDS_BEFORE_KEYS, part_keys));
+                        return None;
                     }
                     Err(stall) => Err(stall),
                 }
             }
-            // Two words, the command's name and the exptime, precede the keys.
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
                 let part_keys = self.thread.handler.get_limit.keys_max();
-                self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, part_keys)));
-                return self.finish_command(now, false);
+                self.run_in_parts(now, LongGet::new(&input.split(consumed), GAT_WORDS_BEFORE_KEYS, part_keys));
+                return None;
             }
             ParseStep::Command { consumed, command } => {
-                is_meta_noop = command == Command::MetaNoop;
-                self.start_command(now, &command).map(|()| (consumed, 0))
+                self.start_command(now, &command).map(|()| HandledCommand::of(&command, consumed))
             }
             ParseStep::TooLarge { consumed, swallow, key, removes, quiet } => {
                 let part = if quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
                 self.start(now, part, &WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes })
-                    .map(|()| (consumed, swallow))
+                    .map(|()| HandledCommand::refused(consumed, swallow))
             }
             ParseStep::Reject { consumed, swallow, error: ErrorReply::Unknown, quiet } => {
-                self.start_extension(now, &bytes[..consumed], quiet).map(|()| (consumed, swallow))
+                let started = self.start_extension(now, &bytes[..consumed], quiet);
+                started.map(|()| HandledCommand { consumed, swallow, is_noop: false })
             }
             ParseStep::Reject { consumed, swallow, error, quiet } => {
                 self.reject(now, error, quiet);
-                Ok((consumed, swallow))
+                Ok(HandledCommand::refused(consumed, swallow))
             }
             ParseStep::Close => {
                 self.close_unparsable(is_http(bytes));
                 Err(Stall::Input)
             }
         };
-        self.finish_step(now, input, done, is_meta_noop)
+        self.consume_or_stall(now, input, handled)
     }
 
-    /// Consumes the `(consumed, swallow)` bytes of a finished command, or returns why it stalled.
     #[inline(always)]
-    pub(super) fn finish_step(
+    pub(super) fn consume_or_stall(
         &mut self,
         now: Now,
         input: &mut Input,
-        done: Result<(usize, usize), Stall>,
-        is_meta_noop: bool,
+        handled: Result<HandledCommand, Stall>,
     ) -> Option<Stall> {
-        match done {
-            Ok((consumed, swallow)) => {
-                input.consume(consumed, swallow);
-                self.finish_command(now, is_meta_noop)
+        match handled {
+            Ok(handled) => {
+                self.consume_command(now, input, handled);
+                None
             }
             Err(stall) => Some(stall),
         }
     }
 
-    /// Records that the command at the front was consumed. Always returns `None`, meaning no stall.
-    pub(super) fn finish_command(&mut self, now: Now, is_meta_noop: bool) -> Option<Stall> {
+    /// Removes the command at the front from the input.
+    #[inline(always)]
+    fn consume_command(&mut self, now: Now, input: &mut Input, handled: HandledCommand) {
+        input.consume(handled.consumed);
+        input.swallow_next(handled.swallow);
+        self.finish_command(now);
+        self.pipelined = !handled.is_noop;
+    }
+
+    /// Records that the command at the front has left the input.
+    #[inline(always)]
+    pub(super) fn finish_command(&mut self, now: Now) {
         self.record_command(now);
-        self.pipelined = !is_meta_noop;
+        self.pipelined = true;
         self.bytes_needed = 1;
-        None
     }
 
     pub(super) fn reject(&self, now: Now, error: ErrorReply, quiet: bool) {

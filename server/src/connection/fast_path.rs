@@ -99,7 +99,7 @@ impl Connection {
         consumed: usize,
         mut reply: BytesMut,
     ) -> io::Result<Option<Schedule>> {
-        input.consume(consumed, 0);
+        input.consume(consumed);
         self.record_command(now);
         let sent = if reply.is_empty() { 0 } else { self.socket.write(&reply)?.unwrap_or(0) };
         let clients = &self.thread.handler;

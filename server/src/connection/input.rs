@@ -162,10 +162,16 @@ impl Input {
         self.block = None;
     }
 
-    /// Drops a handled command of `consumed` bytes, and arranges to discard `swallow` bytes of its data.
-    pub(super) fn consume(&mut self, consumed: usize, swallow: usize) {
-        self.received.advance(consumed);
-        self.swallow = swallow;
+    /// Drops bytes at the front.
+    #[inline]
+    pub(super) fn consume(&mut self, bytes: usize) {
+        self.received.advance(bytes);
+    }
+
+    /// Discards the next bytes of the stream, which need not have arrived yet.
+    #[inline]
+    pub(super) fn swallow_next(&mut self, bytes: usize) {
+        self.swallow = bytes;
     }
 
     /// Removes the command at the front and returns a copy of it.

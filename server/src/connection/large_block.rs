@@ -19,6 +19,7 @@ use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
 use memring_protocol::text::{ParseStep, awaited_block, parse_core};
 
 use super::clients::Mailbox;
+use super::commands::HandledCommand;
 use super::input::Input;
 use super::pending::ReplyPart;
 use super::{Connection, Stall};
@@ -66,12 +67,12 @@ impl BlockWait {
 
 impl Connection {
     /// Reserves budget and memory for the large data block of the command at the front. Stalls while it waits, and
-    /// refuses the command after a long wait; then returns the bytes to consume and to discard.
-    pub(super) fn start_block(&mut self, now: Now, input: &mut Input) -> Result<(usize, usize), Stall> {
+    /// refuses the command after a long wait.
+    pub(super) fn start_block(&mut self, now: Now, input: &mut Input) -> Result<HandledCommand, Stall> {
         let parse_block_line = if self.is_binary() { awaited_value } else { awaited_block };
         let Some(block) = parse_block_line(input.bytes()) else { return Err(Stall::Input) };
         if !self.admits_block(now, &block) {
-            return Ok((block.consumed, block.swallow));
+            return Ok(HandledCommand::refused(block.consumed, block.swallow));
         }
         let (needed, value_len) = (block.consumed + block.swallow, block.value_len);
         let clients = &self.thread.handler;
@@ -109,7 +110,7 @@ impl Connection {
             &WorkerRequest::Rejected { why: RejectReason::NoMemory, key: &key, removes: block.removes },
         )?;
         self.block_wait = None;
-        Ok((block.consumed, block.swallow))
+        Ok(HandledCommand::refused(block.consumed, block.swallow))
     }
 
     /// Runs the command with the large data block, once the block is complete.
@@ -138,9 +139,7 @@ impl Connection {
                 return Some(Stall::Input);
             }
         }
-        self.record_command(now);
-        self.pipelined = true;
-        self.bytes_needed = 1;
+        self.finish_command(now);
         None
     }
 }

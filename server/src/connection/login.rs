@@ -117,7 +117,7 @@ impl Connection {
         };
         match done {
             Ok((consumed, response)) => {
-                input.consume(consumed, 0);
+                input.consume(consumed);
                 self.bytes_needed = 1;
                 self.record_command(now);
                 // Nothing else can be in flight.
@@ -198,7 +198,7 @@ impl Connection {
             }
         };
         self.reply_to_sasl(&request, status, &text);
-        input.consume(consumed, 0);
+        input.consume(consumed);
         self.bytes_needed = 1;
         self.record_command(now);
         None

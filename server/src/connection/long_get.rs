@@ -38,6 +38,14 @@ pub(super) struct LongLine {
     refused: Option<ErrorReply>,
 }
 
+/// How a long get runs.
+pub(super) enum LongGetStart {
+    /// It needs no splitting: it has started as one request, or its client is gone.
+    Whole,
+    /// Nothing has started. It must run in parts of so many keys.
+    InParts { part_keys: usize },
+}
+
 impl LongLine {
     pub(super) fn parsed_bytes(&self) -> usize {
         self.bytes
@@ -95,24 +103,29 @@ impl Connection {
         }
     }
 
-    /// Tries to start a long get with all its keys. If they are too many, returns the size of its parts.
-    pub(super) fn start_or_part_size(
-        &self,
-        now: Now,
-        command: &Command<'_>,
-        keys: usize,
-    ) -> Result<Option<usize>, Stall> {
+    /// Tries to start a long get with all its keys.
+    pub(super) fn start_long_get(&self, now: Now, command: &Command<'_>, keys: usize) -> Result<LongGetStart, Stall> {
         if self.turn.is_reset() {
-            return Ok(None);
+            return Ok(LongGetStart::Whole);
         }
 
         let has_started = GetLimit::may_start_whole(keys)
             && self.submit(now, ReplyPart::Whole, &WorkerRequest::LongGet(command))? != RequestOutcome::Declined;
-        Ok((!has_started).then(|| self.thread.handler.get_limit.first_part_keys(keys)))
+        if has_started {
+            return Ok(LongGetStart::Whole);
+        }
+        Ok(LongGetStart::InParts { part_keys: self.thread.handler.get_limit.first_part_keys(keys) })
+    }
+
+    /// Makes a get that has left the input the next thing to run.
+    #[inline(always)]
+    pub(super) fn run_in_parts(&mut self, now: Now, long_get: LongGet) {
+        self.long_get = Some(Box::new(long_get));
+        self.finish_command(now);
     }
 
     /// Switches to parsing in pieces if the input holds a long enough part of a get line. Returns whether it did.
-    pub(super) fn begins_long_line(&mut self, input: &mut Input) -> bool {
+    pub(super) fn try_begin_long_line(&mut self, input: &mut Input) -> bool {
         let bytes = input.bytes();
         if bytes.len() <= WHOLE_LINE_BYTES_MAX {
             return false;
@@ -120,7 +133,7 @@ impl Connection {
         let Some(name) = [&b"get "[..], b"gets "].into_iter().find(|name| bytes.starts_with(name)) else {
             return false;
         };
-        input.consume(name.len(), 0);
+        input.consume(name.len());
         let line = LongLine { name, pieces: VecDeque::new(), bytes: name.len(), refused: None };
         self.mode = Mode::LongLine(Box::new(line));
         // The scanned bytes leave the input, so the old scanner would skip the end of the next line.
@@ -141,13 +154,9 @@ impl Connection {
         }
         if let Some(end) = end {
             self.parse_piece(now, &mut line, &bytes[..end]);
-            input.consume(end + 1, 0);
-            match line.refused {
-                Some(error) => self.reject(now, error, false),
-                None if line.pieces.is_empty() => self.reject(now, ErrorReply::BadLineFormat, false),
-                None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces))),
-            }
-            return self.finish_command(now, false);
+            input.consume(end + 1);
+            self.end_long_line(now, *line);
+            return None;
         }
         let is_full = bytes.len() == PIECE_BYTES;
         if is_full {
@@ -155,10 +164,21 @@ impl Connection {
             let end = memchr::memrchr(b' ', bytes).map_or(bytes.len(), |space| space + 1);
             self.parse_piece(now, &mut line, &bytes[..end]);
             line.bytes += end;
-            input.consume(end, 0);
+            input.consume(end);
         }
         self.mode = Mode::LongLine(line);
         Some(if is_full { Stall::Yield } else { Stall::Input })
+    }
+
+    /// Runs or rejects a line whose last piece has left the input.
+    fn end_long_line(&mut self, now: Now, line: LongLine) {
+        let quiet = false;
+        match line.refused {
+            Some(error) => self.reject(now, error, quiet),
+            None if line.pieces.is_empty() => self.reject(now, ErrorReply::BadLineFormat, quiet),
+            None => self.long_get = Some(Box::new(LongGet::of_pieces(line.name, line.pieces))),
+        }
+        self.finish_command(now);
     }
 
     /// Validates the keys of one piece and adds them to `line`.
