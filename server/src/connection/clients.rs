@@ -81,9 +81,9 @@ impl Mailbox {
 
 pub(crate) struct Clients {
     mailboxes: RefCell<HashMap<u64, Rc<Mailbox>>>,
-    /// The requests in flight of closed connections, by connection and sequence number. They keep their share of the
-    /// window, or clients that reconnect would have no limit.
-    orphans: RefCell<BTreeMap<(u64, u64), WindowShare>>,
+    /// The requests in flight of closed connections. They keep their share of the window, or clients that reconnect
+    /// would have no limit.
+    orphans: RefCell<BTreeMap<Ticket, WindowShare>>,
     pub(crate) admission: Admission,
     pub(super) limits: TextLimits,
     pub(super) get_limit: GetLimit,
@@ -193,14 +193,15 @@ impl Clients {
             self.traffic.count_finished(replies.in_flight());
             self.slow_candidates.forget(id);
 
-            let shares = replies.unanswered().map(|(sequence, pending)| ((id, sequence), pending.share));
+            let shares =
+                replies.unanswered().map(|(sequence, pending)| (Ticket { connection: id, sequence }, pending.share));
             self.orphans.borrow_mut().extend(shares);
         }
     }
 
     #[cold]
     fn finish_orphan(&self, ticket: Ticket, value_bytes: usize) {
-        if let Some(share) = self.orphans.borrow_mut().remove(&(ticket.connection, ticket.sequence)) {
+        if let Some(share) = self.orphans.borrow_mut().remove(&ticket) {
             self.admission.window.borrow_mut().finish(share, value_bytes);
         }
     }

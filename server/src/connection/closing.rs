@@ -41,12 +41,14 @@ impl Closing {
     }
 
     pub(super) fn begin_for(&mut self, reason: CloseReason) {
-        (self.has_begun, self.reason) = (true, reason);
+        self.has_begun = true;
+        self.reason = reason;
     }
 
     /// Begins to close, and stops the process afterwards.
     pub(super) fn begin_shutdown(&mut self, stop: StopReason) {
-        (self.has_begun, self.stop) = (true, Some(stop));
+        self.has_begun = true;
+        self.stop = Some(stop);
     }
 
     /// Records an I/O error as the reason, unless there is one already.

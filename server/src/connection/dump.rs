@@ -34,24 +34,30 @@ pub(super) struct Dump {
     cursor: DumpCursor,
 }
 
+pub(super) struct DumpPage {
+    pub(super) lines: Vec<u8>,
+    pub(super) is_last: bool,
+}
+
 impl Dump {
     pub(super) fn new(format: DumpFormat, classes: SlabClasses) -> Self {
         Self { format, classes, cursor: DumpCursor::default() }
     }
 
-    /// Returns the lines of the next page, and whether it is the last one.
-    pub(super) fn next_page(&mut self, now: Now, shared: &Shared) -> (Vec<u8>, bool) {
-        let (mut page, wall_offset) = (Vec::new(), shared.wall_clock.ahead());
+    pub(super) fn next_page(&mut self, now: Now, shared: &Shared) -> DumpPage {
+        let wall_offset = shared.wall_clock.ahead();
         let (listings, next) = report::dump(shared, now, self.cursor, DUMP_PAGE_ITEMS);
+        let mut lines = Vec::new();
         for listing in listings.iter().filter(|listing| self.classes.has(listing.class())) {
-            self.format.put(listing, wall_offset, &mut page);
+            self.format.put(listing, wall_offset, &mut lines);
         }
-        let ended = next.is_none();
-        if ended {
-            page.extend_from_slice(self.format.terminator());
+
+        let is_last = next.is_none();
+        if is_last {
+            lines.extend_from_slice(self.format.terminator());
         }
         self.cursor = next.unwrap_or_default();
-        (page, ended)
+        DumpPage { lines, is_last }
     }
 }
 

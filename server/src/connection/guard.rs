@@ -192,20 +192,20 @@ impl Connection {
         if guard.admitted.get() == Some(sequence) {
             return None;
         }
-        let (refusal, payers) = match guard.denial(needs) {
+        let charged = match guard.denial(needs) {
             Some(denial) => {
                 // Clients probe for a node list, so that refusal is not counted.
                 if needs.access != Access::ListNodes {
                     self.context().resources.connections.denied.increment();
                 }
-                (Some(denial), Payers::new())
+                Err(denial)
             }
-            None => match guard.charge(now, needs, bytes) {
-                Some(payers) => (None, payers),
-                None => (Some(ErrorReply::RateExceeded), Payers::new()),
-            },
+            None => guard.charge(now, needs, bytes).ok_or(ErrorReply::RateExceeded),
         };
-        replies.charge(now, payers);
+
+        // Nobody pays for the reply to a refused request.
+        let refusal = charged.as_ref().err().copied();
+        replies.charge(now, charged.unwrap_or_default());
         guard.admitted.set(refusal.is_none().then_some(sequence));
         refusal
     }

@@ -47,6 +47,13 @@ struct LargeBlock {
     permit: ReceivePermit,
 }
 
+/// A large data block that is still incomplete.
+pub(super) struct IncompleteBlock {
+    pub(super) started: Mono,
+    /// Its total size, with the command line.
+    pub(super) needed: usize,
+}
+
 impl Input {
     /// Reads once. `needed` is the total size that would complete the command at the front.
     #[inline]
@@ -134,9 +141,9 @@ impl Input {
         true
     }
 
-    /// Returns the start time and total size of a large data block that is still incomplete.
-    pub(super) fn block_progress(&self) -> Option<(Mono, usize)> {
-        self.block.as_ref().filter(|block| block.complete.is_none()).map(|block| (block.started, block.needed))
+    pub(super) fn incomplete_block(&self) -> Option<IncompleteBlock> {
+        let block = self.block.as_ref().filter(|block| block.complete.is_none())?;
+        Some(IncompleteBlock { started: block.started, needed: block.needed })
     }
 
     pub(super) fn has_block(&self) -> bool {

@@ -33,7 +33,21 @@ enum SaslExchange {
     CramMd5 { challenge: String },
 }
 
-type SaslReply = (Status, Cow<'static, str>);
+struct SaslReply {
+    status: Status,
+    text: Cow<'static, str>,
+}
+
+impl SaslReply {
+    /// Returns a reply with memcached's text for its status.
+    fn of(status: Status) -> Self {
+        Self { status, text: status.text().into() }
+    }
+
+    fn success(text: &'static str) -> Self {
+        Self { status: Status::Success, text: text.into() }
+    }
+}
 
 /// Who a client has logged in as, or how far its login is.
 pub(super) struct Login {
@@ -182,22 +196,22 @@ impl Connection {
         {
             return Some(Stall::Login);
         }
-        let (consumed, (status, text)) = match step {
+        let (consumed, reply) = match step {
             SaslStep::Incomplete { needed } => {
                 self.bytes_needed = needed;
                 return Some(Stall::Input);
             }
-            SaslStep::List => (BINARY_HEADER_BYTES, (Status::Success, SASL_MECHANISM_LIST.into())),
-            SaslStep::Version => (BINARY_HEADER_BYTES, (Status::Success, memring_engine::report::VERSION.into())),
+            SaslStep::List => (BINARY_HEADER_BYTES, SaslReply::success(SASL_MECHANISM_LIST)),
+            SaslStep::Version => (BINARY_HEADER_BYTES, SaslReply::success(memring_engine::report::VERSION)),
             SaslStep::Start { consumed, mechanism, message } => (consumed, self.start_sasl(now, mechanism, message)),
             SaslStep::Continue { consumed, message } => (consumed, self.continue_sasl(now, message)),
-            SaslStep::Invalid { consumed } => (consumed, reply(Status::InvalidArguments)),
+            SaslStep::Invalid { consumed } => (consumed, SaslReply::of(Status::InvalidArguments)),
             SaslStep::Other | SaslStep::Close => {
                 self.closing.begin();
-                (bytes.len(), reply(Status::AuthError))
+                (bytes.len(), SaslReply::of(Status::AuthError))
             }
         };
-        self.reply_to_sasl(&request, status, &text);
+        self.reply_to_sasl(&request, &reply);
         input.consume(consumed);
         self.bytes_needed = 1;
         self.record_command(now);
@@ -206,7 +220,8 @@ impl Connection {
 
     fn start_sasl(&mut self, now: Now, mechanism: Option<Mechanism>, message: &[u8]) -> SaslReply {
         // A new login ends the old one, even if it fails.
-        (self.login.is_complete, self.login.sasl) = (false, None);
+        self.login.is_complete = false;
+        self.login.sasl = None;
         let (exchange, challenge) = match (mechanism, message) {
             (Some(Mechanism::Plain), []) => (SaslExchange::Plain, String::new()),
             (Some(Mechanism::Plain), _) => return self.finish_sasl(now, &SaslExchange::Plain, message),
@@ -217,7 +232,7 @@ impl Connection {
             (Some(Mechanism::CramMd5) | None, _) => return self.refuse_sasl(),
         };
         self.login.sasl = Some(Box::new(exchange));
-        (Status::AuthContinue, challenge.into())
+        SaslReply { status: Status::AuthContinue, text: challenge.into() }
     }
 
     fn continue_sasl(&mut self, now: Now, message: &[u8]) -> SaslReply {
@@ -237,8 +252,8 @@ impl Connection {
         };
         let Some((user, proof)) = attempt else { return self.refuse_sasl() };
         match self.log_in(now, user, REALM.as_deref(), proof) {
-            true => (Status::Success, "Authenticated".into()),
-            false => reply(Status::AuthError),
+            true => SaslReply::success("Authenticated"),
+            false => SaslReply::of(Status::AuthError),
         }
     }
 
@@ -247,24 +262,20 @@ impl Connection {
         let connections = &self.thread.handler.context.resources.connections;
         connections.logins.increment();
         connections.failed_logins.increment();
-        reply(Status::AuthError)
+        SaslReply::of(Status::AuthError)
     }
 
     /// Writes straight to the output, as nothing else is in flight. That works only while replies are not filtered.
-    fn reply_to_sasl(&self, request: &BinaryResponder, status: Status, text: &str) {
+    fn reply_to_sasl(&self, request: &BinaryResponder, reply: &SaslReply) {
         let mut replies = self.mailbox.replies.borrow_mut();
-        replies.set_filter(false, None);
+        replies.remove_filter();
         replies.write_direct(|out| {
-            request.put_text(status, text, out);
+            request.put_text(reply.status, &reply.text, out);
             1
         });
         drop(replies);
         self.filter_replies();
     }
-}
-
-fn reply(status: Status) -> SaslReply {
-    (status, status.text().into())
 }
 
 /// A challenge in the form of RFC 2195 that never repeats; `None` if the system has no randomness.

@@ -113,12 +113,22 @@ impl Replies {
     /// keys.
     pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {
         self.filter = ReplyFilter::new(are_limited.then(|| Meter::new(self.pipeline.next_reply())), port_prefix);
-        self.set_drops_parts(self.drops_parts);
+        self.update_is_direct();
+    }
+
+    pub(super) fn remove_filter(&mut self) {
+        self.filter = None;
+        self.update_is_direct();
     }
 
     fn set_drops_parts(&mut self, drops_parts: bool) {
         self.drops_parts = drops_parts;
-        self.is_direct = !drops_parts && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
+        self.update_is_direct();
+    }
+
+    #[inline]
+    fn update_is_direct(&mut self) {
+        self.is_direct = !self.drops_parts && !self.filter.as_ref().is_some_and(|filter| filter.strips_prefix());
     }
 
     /// Sets the quotas that pay for the replies from the next request on.

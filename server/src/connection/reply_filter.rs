@@ -56,33 +56,41 @@ pub(super) type Payers = SmallVec<[Arc<Quota>; 2]>;
 pub(super) struct Meter {
     /// The sequence number of the next reply.
     next: u64,
-    /// Runs of consecutive replies with the same payers: the first sequence number, the admission time and the payers.
-    /// A run ends where the next starts. There are at most as many as requests in flight.
-    paid: VecDeque<(u64, Mono, Payers)>,
+    /// There are at most as many as requests in flight.
+    runs: VecDeque<PaidRun>,
+}
+
+/// Consecutive replies with the same payers. A run ends where the next starts.
+#[derive(Debug)]
+struct PaidRun {
+    /// The sequence number of its first reply.
+    first: u64,
+    admitted_at: Mono,
+    payers: Payers,
 }
 
 impl Meter {
     /// Creates a meter whose first reply has the sequence number `next`.
     pub(super) fn new(next: u64) -> Self {
-        Self { next, paid: VecDeque::new() }
+        Self { next, runs: VecDeque::new() }
     }
 
     /// Charges the replies from the sequence number `from` on to `payers`.
     pub(super) fn charge(&mut self, now: Mono, from: u64, payers: Payers) {
         // An entry with the same number belongs to a request without a reply.
-        self.paid.pop_back_if(|(last, ..)| *last == from);
-        self.paid.push_back((from, now, payers));
+        self.runs.pop_back_if(|run| run.first == from);
+        self.runs.push_back(PaidRun { first: from, admitted_at: now, payers });
     }
 
     /// Charges the next reply, which is `bytes` long.
     pub(super) fn count(&mut self, bytes: usize) {
-        while self.paid.get(1).is_some_and(|(from, ..)| *from <= self.next) {
-            self.paid.pop_front();
+        while self.runs.get(1).is_some_and(|run| run.first <= self.next) {
+            self.runs.pop_front();
         }
-        if let Some((from, now, payers)) = self.paid.front()
-            && *from <= self.next
+        if let Some(run) = self.runs.front()
+            && run.first <= self.next
         {
-            payers.iter().for_each(|quota| quota.count_bytes(*now, bytes));
+            run.payers.iter().for_each(|quota| quota.count_bytes(run.admitted_at, bytes));
         }
         self.next += 1;
     }

@@ -257,9 +257,9 @@ impl Connection {
         if replies.unsent() >= DUMP_AHEAD_BYTES {
             return Stall::Yield;
         }
-        let (page, ended) = dump.next_page(now, &self.thread.handler.context.shared);
-        replies.push_immediate(ReplyPart::Whole, &Response::Text(page.into()));
-        if ended {
+        let page = dump.next_page(now, &self.thread.handler.context.shared);
+        replies.push_immediate(ReplyPart::Whole, &Response::Text(page.lines.into()));
+        if page.is_last {
             self.mode = Mode::Commands;
         }
         Stall::Yield

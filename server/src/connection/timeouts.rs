@@ -168,9 +168,9 @@ impl Connection {
         let may_idle = may_read && unsent == 0 && self.mailbox.replies.borrow().is_idle();
         let idle = idle_timeout.filter(|_| may_idle);
         let block = (may_read && input.has_block()).then_some(STALL_TIMEOUT);
-        let slow_block = input.block_progress().filter(|_| may_read).map(|(begun, bytes)| {
-            let seconds = (bytes / CONTENDED_BYTES_PER_SECOND_MIN) as u64;
-            let due = begun.after(STALL_TIMEOUT + Duration::from_secs(seconds));
+        let slow_block = input.incomplete_block().filter(|_| may_read).map(|block| {
+            let seconds = (block.needed / CONTENDED_BYTES_PER_SECOND_MIN) as u64;
+            let due = block.started.after(STALL_TIMEOUT + Duration::from_secs(seconds));
             let is_contended = self.context().resources.large.has_waiters();
             if is_contended { due } else { due.max(now.mono.after(CONTENTION_POLL)) }
         });

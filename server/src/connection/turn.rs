@@ -107,7 +107,7 @@ impl Connection {
     /// Whether the run only finishes earlier work, or serves a command that must be answered under any load.
     #[inline(never)]
     fn needs_no_turn(&mut self, input: &mut Input) -> io::Result<bool> {
-        let is_finishing = self.closing.has_begun() && self.long_get.is_none() || input.block_progress().is_some();
+        let is_finishing = self.closing.has_begun() && self.long_get.is_none() || input.incomplete_block().is_some();
         let cannot_start = !self.wants_input && self.mailbox.replies.borrow().is_full();
         if is_finishing || cannot_start || self.watch.is_some() || !self.login.is_complete() {
             return Ok(true);
