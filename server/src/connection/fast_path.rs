@@ -18,6 +18,24 @@ use super::prefetch::PrefetchIndex;
 use super::{Connection, Mode, Stall};
 use crate::net::reactor::Schedule;
 
+/// What the last run of a connection has left for the fast path.
+#[derive(Clone, Copy)]
+pub(super) enum FastPathState {
+    /// The next command takes the general path.
+    Unavailable,
+    /// Nothing is buffered or in flight, so the next command may take the fast path.
+    Idle,
+    /// That command has been read, and waits for the end of the loop iteration. Its key has this index.
+    AwaitsPrefetch(PrefetchIndex),
+}
+
+impl FastPathState {
+    #[inline]
+    pub(super) fn awaits_prefetch(self) -> bool {
+        matches!(self, Self::AwaitsPrefetch(_))
+    }
+}
+
 impl Connection {
     /// Whether the connection is idle, so that its next command may take the fast path. Called before a wait.
     pub(super) fn may_take_fast_path(&self, stall: Stall, unsent: usize, input: &Input) -> bool {
@@ -31,21 +49,41 @@ impl Connection {
             && self.thread.has_fast_path()
     }
 
+    /// Offers the received input to the fast path. Returns `None` if the general path must continue.
+    #[inline(always)]
+    pub(super) fn poll_fast_path(
+        &mut self,
+        now: Now,
+        input: &mut Input,
+        state: FastPathState,
+    ) -> io::Result<Option<Schedule>> {
+        if matches!(state, FastPathState::Unavailable) || self.socket.has_decrypted() || self.mailbox.has_notice() {
+            return Ok(None);
+        }
+
+        let prefetch = if let FastPathState::AwaitsPrefetch(index) = state { Some(index) } else { None };
+        if prefetch.is_none() && self.defer_for_prefetch(input) {
+            return Ok(Some(Schedule::Defer));
+        }
+        self.answer_fast(now, input, prefetch)
+    }
+
     /// Defers the received command to the end of the loop iteration if many clients are ready, so that their keys are
     /// prefetched together. Returns whether it did.
     #[inline(always)]
-    pub(super) fn defer_for_prefetch(&mut self, input: &mut Input) -> bool {
+    fn defer_for_prefetch(&mut self, input: &mut Input) -> bool {
         if !self.thread.reactor.is_busy() {
             return false;
         }
-        self.prefetch = peek_key(input.bytes()).map(|key| self.thread.handler.prefetch.add(key));
-        self.is_idle = self.prefetch.is_some();
-        self.is_idle
+        let Some(key) = peek_key(input.bytes()) else { return false };
+
+        self.fast_path = FastPathState::AwaitsPrefetch(self.thread.handler.prefetch.add(key));
+        true
     }
 
     /// Answers the input if it is a single command that needs no other node. Returns `None` if the general path must
     /// continue.
-    pub(super) fn answer_fast(
+    fn answer_fast(
         &mut self,
         now: Now,
         input: &mut Input,
@@ -112,7 +150,7 @@ impl Connection {
         clients.traffic.count_written(sent);
         clients.reply_pools.output.put(reply);
         input.release_buffer(&clients.input_pool);
-        self.is_idle = true;
+        self.fast_path = FastPathState::Idle;
         if self.socket.is_readable() {
             // More input has arrived, or the client has closed its side.
             return Ok(Some(Schedule::Yield));

@@ -62,6 +62,7 @@ use memring_config::Rights;
 use self::clients::Mailbox;
 use self::closing::Closing;
 use self::dump::{DUMP_AHEAD_BYTES, Dump};
+use self::fast_path::FastPathState;
 use self::guard::AccessGuard;
 use self::input::{Input, PARTIAL_BYTES_MAX};
 use self::large_block::BlockWait;
@@ -69,7 +70,6 @@ use self::login::Login;
 use self::long_get::LongLine;
 use self::migration::Affinity;
 use self::output::Output;
-use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeouts;
 use self::turn::Turn;
 use self::watch::WatchStream;
@@ -128,10 +128,7 @@ struct Connection {
     guard: Option<Box<AccessGuard>>,
     /// The last run ended for lack of input.
     wants_input: bool,
-    /// The last run left nothing buffered or in flight, so the next command may take the fast path.
-    is_idle: bool,
-    /// The key of a received command that is deferred to the end of the loop iteration.
-    prefetch: Option<PrefetchIndex>,
+    fast_path: FastPathState,
     watch: Option<Box<WatchStream>>,
 }
 
@@ -232,8 +229,7 @@ impl Connection {
             pipelined: false,
             guard: None,
             wants_input: true,
-            is_idle: false,
-            prefetch: None,
+            fast_path: FastPathState::Unavailable,
             watch: None,
             permit,
             thread,
@@ -256,28 +252,21 @@ impl Connection {
 
     /// Runs one time slice: reads, runs commands, handles notices, and writes. Returns when to run again.
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
-        if self.prefetch.is_none() && !self.has_turn(now, input)? {
+        if !self.fast_path.awaits_prefetch() && !self.has_turn(now, input)? {
             return self.poll_waiting(now, input);
         }
 
-        // A `prefetch` means that the last run has read a command and deferred it, so this run does not read again.
-        let was_idle = std::mem::replace(&mut self.is_idle, false);
-        let prefetch = self.prefetch.take();
-        if prefetch.is_some() || self.wants_input && self.socket.is_readable() {
-            if prefetch.is_none() {
+        let fast_path = std::mem::replace(&mut self.fast_path, FastPathState::Unavailable);
+        let has_read = fast_path.awaits_prefetch();
+        if has_read || self.wants_input && self.socket.is_readable() {
+            if !has_read {
                 if let Some(next) = self.poll_move(now, input)? {
                     return Ok(next);
                 }
                 self.read(input)?;
             }
-            // Try the fast path, which answers a single command of an idle client from the local store.
-            if was_idle && !self.socket.has_decrypted() && !self.mailbox.has_notice() {
-                if prefetch.is_none() && self.defer_for_prefetch(input) {
-                    return Ok(Schedule::Defer);
-                }
-                if let Some(next) = self.answer_fast(now, input, prefetch)? {
-                    return Ok(next);
-                }
+            if let Some(next) = self.poll_fast_path(now, input, fast_path)? {
+                return Ok(next);
             }
         } else if self.watch.is_some() {
             return self.poll_watch(now);
@@ -374,7 +363,8 @@ impl Connection {
         self.mailbox.replies.borrow_mut().release_buffer();
         self.track_partial(now, stall, input);
         self.entry().set_state(self.state(stall, unsent, input));
-        self.is_idle = self.may_take_fast_path(stall, unsent, input);
+        let is_idle = self.may_take_fast_path(stall, unsent, input);
+        self.fast_path = if is_idle { FastPathState::Idle } else { FastPathState::Unavailable };
         Ok(Schedule::Wait(self.arm_timeout(now, unsent, input)))
     }
 

@@ -13,6 +13,7 @@ use memring_protocol::binary::{self, BINARY_REQUEST, BinaryStep, MetaFlagBuffer}
 use memring_protocol::text::{Command, CommandKeys, ErrorReply, ParseStep, parse_core};
 
 use super::admission::{Priority, Waiter};
+use super::fast_path::FastPathState;
 use super::input::Input;
 use super::{Connection, Stall};
 use crate::net::reactor::{RemoteState, Schedule};
@@ -69,7 +70,7 @@ impl Connection {
     /// Joins the queue, unless the connection is in it.
     #[inline(never)]
     pub(super) fn wait_for_turn(&mut self, now: Now, input: &mut Input) {
-        self.is_idle = false;
+        self.fast_path = FastPathState::Unavailable;
         if self.turn.waiter.is_none() {
             self.turn.has_waited = true;
             self.enqueue(now.mono, Priority::Normal);
