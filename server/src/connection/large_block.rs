@@ -16,7 +16,7 @@ use std::time::Duration;
 use memring_cluster::now::{Mono, Now};
 use memring_engine::worker::{RejectReason, WorkerRequest};
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
-use memring_protocol::text::{ParseStep, awaited_block, parse_core};
+use memring_protocol::text::{AwaitedBlock, ParseStep, awaited_block, parse_core};
 
 use super::clients::Mailbox;
 use super::commands::HandledCommand;
@@ -69,46 +69,57 @@ impl Connection {
     /// Reserves budget and memory for the large data block of the command at the front. Stalls while it waits, and
     /// refuses the command after a long wait.
     pub(super) fn start_block(&mut self, now: Now, input: &mut Input) -> Result<HandledCommand, Stall> {
-        let parse_block_line = if self.is_binary() { awaited_value } else { awaited_block };
-        let Some(block) = parse_block_line(input.bytes()) else { return Err(Stall::Input) };
+        let Some(block) = self.parse_block_line(input.bytes()) else { return Err(Stall::Input) };
         if !self.admits_block(now, &block) {
             return Ok(HandledCommand::refused(block.consumed, block.swallow));
         }
-        let (needed, value_len) = (block.consumed + block.swallow, block.value_len);
-        let clients = &self.thread.handler;
-        let large = &clients.context.resources.large;
-        let reservation = match &mut self.block_wait {
-            Some(wait) => wait.poll(now.mono),
-            None => match large.try_reserve_receive(value_len) {
-                Some(permit) => Reservation::Granted(permit),
-                None => {
-                    self.block_wait.insert(BlockWait::new(now.mono, large, value_len, &self.mailbox)).poll(now.mono)
-                }
-            },
-        };
-        match reservation {
-            Reservation::Granted(permit) => {
-                self.block_wait = None;
-                if input.start_block(now.mono, needed, permit, &clients.input_pool) {
-                    self.timeouts.record_input(now.mono);
-                    return Err(Stall::Input);
-                }
-                // The allocation has failed.
-            }
+
+        let needed = block.consumed + block.swallow;
+        let permit = match self.reserve_budget(now.mono, block.value_len) {
+            Reservation::Granted(permit) => permit,
             Reservation::Pending => return Err(Stall::BlockBudget),
-            Reservation::TimedOut => {}
-        }
-        // There is no memory for the value: let the worker answer with an error, and discard the value as it arrives.
-        let (Some(block), mut prefixed) = (parse_block_line(input.bytes()), Vec::new()) else {
-            return Err(Stall::Input);
+            Reservation::TimedOut => return self.refuse_block(now, input),
         };
+        self.block_wait = None;
+
+        let is_allocated = input.start_block(now.mono, needed, permit, &self.thread.handler.input_pool);
+        if !is_allocated {
+            return self.refuse_block(now, input);
+        }
+        self.timeouts.record_input(now.mono);
+        Err(Stall::Input)
+    }
+
+    #[inline(always)]
+    fn parse_block_line<'a>(&self, bytes: &'a [u8]) -> Option<AwaitedBlock<'a>> {
+        if self.is_binary() { awaited_value(bytes) } else { awaited_block(bytes) }
+    }
+
+    /// Takes budget for a value, or joins the queue for it.
+    #[inline]
+    fn reserve_budget(&mut self, now: Mono, value_len: usize) -> Reservation {
+        if let Some(wait) = &mut self.block_wait {
+            return wait.poll(now);
+        }
+
+        let large = &self.thread.handler.context.resources.large;
+        match large.try_reserve_receive(value_len) {
+            Some(permit) => Reservation::Granted(permit),
+            None => self.block_wait.insert(BlockWait::new(now, large, value_len, &self.mailbox)).poll(now),
+        }
+    }
+
+    /// Lets the worker answer that there is no memory for the value, which is then discarded as it arrives.
+    #[cold]
+    fn refuse_block(&mut self, now: Now, input: &mut Input) -> Result<HandledCommand, Stall> {
+        let Some(block) = self.parse_block_line(input.bytes()) else { return Err(Stall::Input) };
+        let mut prefixed = Vec::new();
         let Some(key) = self.prefixed_key(block.key, &mut prefixed) else { return Err(Stall::Input) };
+
         let part = if block.quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
-        self.start(
-            now,
-            part,
-            &WorkerRequest::Rejected { why: RejectReason::NoMemory, key: &key, removes: block.removes },
-        )?;
+        let request = WorkerRequest::Rejected { why: RejectReason::NoMemory, key: &key, removes: block.removes };
+        self.start(now, part, &request)?;
+
         self.block_wait = None;
         Ok(HandledCommand::refused(block.consumed, block.swallow))
     }

@@ -273,25 +273,38 @@ impl Connection {
         } else if let Some(timeout) = self.timeouts.expired(now.mono) {
             self.on_timeout(now, timeout, input)?;
         }
+
         let mut stall = self.advance_received(now, input)?;
         if self.socket.is_readable() {
             stall = self.advance_values(now, input, stall)?;
         }
         if self.mailbox.has_notice() {
-            if self.mailbox.take_change() {
-                self.renew_limits();
-            } else if stall == Stall::Input && !self.closing.has_begun() {
-                // Requests that arrived before the stop are still answered: a client cannot know whether a dropped
-                // request was executed.
-                self.read(input)?;
-                stall = self.advance_received(now, input)?;
-                if stall == Stall::Input && !self.permit.is_feed_reader() {
-                    self.closing.begin();
-                }
-            }
+            stall = self.on_notice(now, input, stall)?;
         }
+
         let unsent = self.flush(now)?;
         self.next_wakeup(now, stall, unsent, input)
+    }
+
+    /// Applies new rate limits, or begins to close because the node stops.
+    #[inline]
+    fn on_notice(&mut self, now: Now, input: &mut Input, stall: Stall) -> io::Result<Stall> {
+        if self.mailbox.take_change() {
+            self.renew_limits();
+            return Ok(stall);
+        }
+        if stall != Stall::Input || self.closing.has_begun() {
+            return Ok(stall);
+        }
+
+        // Requests that arrived before the stop are still answered: a client cannot know whether a dropped request was
+        // executed.
+        self.read(input)?;
+        let stall = self.advance_received(now, input)?;
+        if stall == Stall::Input && !self.permit.is_feed_reader() {
+            self.closing.begin();
+        }
+        Ok(stall)
     }
 
     /// Sends replies, and returns how many bytes are still unsent.
@@ -474,29 +487,16 @@ impl Connection {
     /// for a reply that it understands, so it is closed and the remedy is logged.
     fn detect_protocol(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
-        let listener_protocol = self.permit.protocol;
         let allowed = self.allowed_protocol();
-        let from = self.entry().from();
-        let refuse = |protocol| match listener_protocol {
-            Some(_) => tracing::warn!(
-                "closed {from}: it speaks memcached's {protocol} protocol, which proto[{allowed}] of this listener refuses. Use \
-                 another port, or set the client to the other protocol"
-            ),
-            None => tracing::warn!(
-                "closed {from}: it speaks memcached's {protocol} protocol, which --protocol {allowed} refuses. Set --protocol \
-                 auto, or the client to the other protocol"
-            ),
-        };
+
         match first {
             BINARY_REQUEST if allowed != "ascii" => {
-                self.mode = Mode::Binary;
-                self.entry().set_binary();
-                self.context().resources.connections.spoke_binary.increment();
-                self.mailbox.replies.borrow_mut().set_binary();
+                self.begin_binary();
                 return None;
             }
-            BINARY_REQUEST => refuse("binary"),
+            BINARY_REQUEST => self.log_refused_protocol("binary"),
             TLS_HANDSHAKE => {
+                let from = self.entry().from();
                 tracing::warn!(
                     "closed {from}: it speaks TLS, and this port does not. Set --tls-cert, or the client to plaintext"
                 );
@@ -505,19 +505,47 @@ impl Connection {
             _ if allowed == "binary" && TEXT_GREETING[..TEXT_GREETING.len() - 1].starts_with(input.bytes()) => {
                 return Some(Stall::Input);
             }
-            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => refuse("text"),
+            _ if allowed == "binary" && !input.bytes().starts_with(TEXT_GREETING) => self.log_refused_protocol("text"),
             _ => {
-                // Commands such as `memring drain` and `memring export` address one node.
-                if input.bytes().starts_with(TEXT_GREETING) {
-                    self.entry().pin();
-                }
-                self.mode = Mode::Commands;
-                self.context().resources.connections.spoke_text.increment();
+                self.begin_text(input.bytes());
                 return None;
             }
         }
+
         self.closing.begin_for(CloseReason::Error);
         Some(Stall::Input)
+    }
+
+    fn begin_binary(&mut self) {
+        self.mode = Mode::Binary;
+        self.entry().set_binary();
+        self.context().resources.connections.spoke_binary.increment();
+        self.mailbox.replies.borrow_mut().set_binary();
+    }
+
+    fn begin_text(&mut self, first_bytes: &[u8]) {
+        // Commands such as `memring drain` and `memring export` address one node.
+        if first_bytes.starts_with(TEXT_GREETING) {
+            self.entry().pin();
+        }
+        self.mode = Mode::Commands;
+        self.context().resources.connections.spoke_text.increment();
+    }
+
+    #[cold]
+    fn log_refused_protocol(&self, protocol: &str) {
+        let allowed = self.allowed_protocol();
+        let from = self.entry().from();
+        match self.permit.protocol {
+            Some(_) => tracing::warn!(
+                "closed {from}: it speaks memcached's {protocol} protocol, which proto[{allowed}] of this listener refuses. Use \
+                 another port, or set the client to the other protocol"
+            ),
+            None => tracing::warn!(
+                "closed {from}: it speaks memcached's {protocol} protocol, which --protocol {allowed} refuses. Set --protocol \
+                 auto, or the client to the other protocol"
+            ),
+        }
     }
 
     fn allowed_protocol(&self) -> &'static str {

@@ -37,10 +37,7 @@ impl WatchStream {
     pub(super) fn poll(&mut self, now: Mono, socket: &mut Socket, traffic: &Traffic) -> io::Result<Option<Schedule>> {
         let has_more = self.send_lines(socket, traffic)?;
         match self.next_check {
-            None if socket.is_readable() && !Self::ignore_input(socket, traffic)? => {
-                self.subscription.mark_half_closed();
-                self.next_check = Some(now.after(HALF_CLOSED_POLL));
-            }
+            None if socket.is_readable() => self.discard_input(now, socket, traffic)?,
             Some(at) if now >= at => {
                 if self.subscription.is_evicted() || socket.is_disconnected() {
                     return Ok(None);
@@ -67,13 +64,16 @@ impl WatchStream {
         Ok(true)
     }
 
-    /// Discards input. Returns false at its end.
-    fn ignore_input(socket: &mut Socket, traffic: &Traffic) -> io::Result<bool> {
+    /// Reads once, which shows when the client has closed its sending side.
+    fn discard_input(&mut self, now: Mono, socket: &mut Socket, traffic: &Traffic) -> io::Result<()> {
         match socket.read(&mut [0; IGNORED_BYTES])? {
             ReadResult::Bytes(count) => traffic.count_read(count),
             ReadResult::WouldBlock => {}
-            ReadResult::Eof => return Ok(false),
+            ReadResult::Eof => {
+                self.subscription.mark_half_closed();
+                self.next_check = Some(now.after(HALF_CLOSED_POLL));
+            }
         }
-        Ok(true)
+        Ok(())
     }
 }
