@@ -73,8 +73,7 @@ struct CallDeadline {
 
 #[derive(Debug)]
 pub(crate) struct Calls {
-    /// The thread's number, at its place in a request id.
-    thread: u64,
+    ids: ThreadIds,
     open: Slab<OpenCall>,
     /// Sorted by time. The first entry belongs to an open call; later ones may belong to answered calls.
     deadlines: VecDeque<CallDeadline>,
@@ -89,7 +88,7 @@ pub(crate) struct Calls {
 impl Calls {
     pub(crate) fn new(thread: u16, peers: Arc<Measurements>, lag_limits: LagLimits) -> Self {
         Self {
-            thread: u64::from(thread) << THREAD_SHIFT,
+            ids: ThreadIds::of_thread(thread),
             open: Slab::new(GENERATIONS),
             deadlines: VecDeque::new(),
             checked_at: Mono(0),
@@ -120,7 +119,7 @@ impl Calls {
 
         let open = OpenCall { call, sent_at: now, write_bytes, has_progressed: false, is_large: false };
         let key = self.open.insert(open);
-        let id = RequestId(self.thread | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index));
+        let id = self.ids.id_of(key);
         debug_assert_eq!(slab_key(id), key, "the fields of a request id do not overlap");
 
         self.sweep_deadlines_if_full();
@@ -177,7 +176,7 @@ impl Calls {
     /// Returns the call with this id if it is still open. A later call with the same slab index has another id.
     #[inline]
     fn find_mut(&mut self, id: RequestId) -> Option<&mut OpenCall> {
-        if !self.is_own_id(id) {
+        if !self.ids.contains(id) {
             return None;
         }
         self.open.get_mut(slab_key(id))
@@ -185,15 +184,10 @@ impl Calls {
 
     /// Returns the purpose of a call; `None` if it is no longer open.
     pub(crate) fn purpose(&self, id: RequestId) -> Option<&Purpose> {
-        if !self.is_own_id(id) {
+        if !self.ids.contains(id) {
             return None;
         }
         self.open.get(slab_key(id)).map(|open| &open.call.purpose)
-    }
-
-    #[inline]
-    fn is_own_id(&self, id: RequestId) -> bool {
-        id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT
     }
 
     /// Drops deadlines until the first one belongs to an open call.
@@ -348,6 +342,26 @@ impl Context<'_> {
 /// Returns what a replicated write adds to a replica's lag.
 pub(crate) fn write_bytes(value_len: usize) -> u32 {
     (WRITE_OVERHEAD_BYTES + value_len) as u32
+}
+
+/// The request ids of one thread. Holds the thread's number, at its place in an id.
+#[derive(Clone, Copy, Debug)]
+struct ThreadIds(u64);
+
+impl ThreadIds {
+    fn of_thread(number: u16) -> Self {
+        Self(u64::from(number) << THREAD_SHIFT)
+    }
+
+    #[inline]
+    fn id_of(self, key: SlabKey) -> RequestId {
+        RequestId(self.0 | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index))
+    }
+
+    #[inline]
+    fn contains(self, id: RequestId) -> bool {
+        id.0 >> THREAD_SHIFT == self.0 >> THREAD_SHIFT
+    }
 }
 
 fn slab_key(id: RequestId) -> SlabKey {

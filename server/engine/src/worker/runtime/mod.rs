@@ -2,6 +2,7 @@
 //!
 //! This layer must not know what an operation does.
 
+mod bit_set;
 pub(crate) mod block;
 pub(crate) mod calls;
 pub(crate) mod context;

@@ -38,8 +38,7 @@ impl<T> Ops<T> {
 
     #[inline]
     pub(crate) fn insert(&mut self, op: T) -> OpId {
-        let key = self.running.insert(Running { op, wake_at: None });
-        u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index)
+        op_id(self.running.insert(Running { op, wake_at: None }))
     }
 
     /// Ends an operation and its timer.
@@ -99,6 +98,11 @@ impl<T> Ops<T> {
     pub(crate) fn wake_time(&mut self, id: OpId) -> Option<&mut Option<Mono>> {
         self.running.get_mut(slab_key(id)).map(|running| &mut running.wake_at)
     }
+}
+
+#[inline]
+fn op_id(key: SlabKey) -> OpId {
+    u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index)
 }
 
 fn slab_key(id: OpId) -> SlabKey {

@@ -4,6 +4,8 @@
 
 use memring_store::buffer_pool::POOLED_BYTES;
 
+use super::bit_set::BitSet;
+
 /// Chunks come and go with each burst of requests. The allocator returns larger ones to the system at once, so they
 /// would cost page faults each time.
 const CHUNK_BYTES_MAX: usize = POOLED_BYTES.start;
@@ -27,8 +29,8 @@ struct SlabEntry<T> {
 
 #[derive(Debug)]
 struct Chunk<T> {
-    /// A bit for each free entry.
-    vacant: u64,
+    /// The free entries.
+    vacant: BitSet,
     /// Empty if the chunk's memory was freed.
     entries: Vec<SlabEntry<T>>,
 }
@@ -50,10 +52,10 @@ impl<T> Slab<T> {
     /// A power of two, so that an index is cheap to split, and at most one for each bit of a word.
     const CHUNK_ENTRIES: usize = {
         let fitting = 1 << (CHUNK_BYTES_MAX / size_of::<SlabEntry<T>>()).ilog2();
-        if fitting < u64::BITS as usize { fitting } else { u64::BITS as usize }
+        if fitting < BitSet::CAPACITY { fitting } else { BitSet::CAPACITY }
     };
 
-    const ALL_VACANT: u64 = u64::MAX >> (u64::BITS as usize - Self::CHUNK_ENTRIES);
+    const ALL_VACANT: BitSet = BitSet::all_below(Self::CHUNK_ENTRIES);
 
     /// Creates a slab. `generation_mask` is the highest generation, and must be a power of two minus one.
     pub(crate) fn new(generation_mask: u32) -> Self {
@@ -79,17 +81,17 @@ impl<T> Slab<T> {
             self.spares.retain(|spare| *spare != number);
         }
 
-        let at = chunk.vacant.trailing_zeros();
-        debug_assert!(chunk.entries[at as usize].value.is_none(), "a vacant entry has no value");
-        chunk.vacant &= chunk.vacant - 1; // clears the lowest bit, which is bit `at`
-        if chunk.vacant == 0 {
+        let at = chunk.vacant.lowest();
+        debug_assert!(chunk.entries[at].value.is_none(), "a vacant entry has no value");
+        chunk.vacant.remove_lowest();
+        if chunk.vacant.is_empty() {
             self.non_full.pop();
         }
 
         self.generation = self.generation.wrapping_add(1) & self.generation_mask;
         self.len += 1;
-        chunk.entries[at as usize] = SlabEntry { generation: self.generation, value: Some(value) };
-        SlabKey { index: number * Self::CHUNK_ENTRIES as u32 + at, generation: self.generation }
+        chunk.entries[at] = SlabEntry { generation: self.generation, value: Some(value) };
+        SlabKey { index: number * Self::CHUNK_ENTRIES as u32 + at as u32, generation: self.generation }
     }
 
     fn add_chunk(&mut self) -> u32 {
@@ -145,13 +147,13 @@ impl<T> Slab<T> {
     fn vacate(&mut self, key: SlabKey) {
         let (number, at) = Self::locate(key);
         let chunk = &mut self.chunks[number];
-        let (number, bit) = (number as u32, 1 << at);
-        debug_assert!(chunk.vacant & bit == 0, "an entry is freed once");
+        let number = number as u32;
+        debug_assert!(!chunk.vacant.contains(at), "an entry is freed once");
 
-        if chunk.vacant == 0 {
+        if chunk.vacant.is_empty() {
             self.non_full.push(number);
         }
-        chunk.vacant |= bit;
+        chunk.vacant.insert(at);
         self.len -= 1;
 
         if chunk.vacant == Self::ALL_VACANT {

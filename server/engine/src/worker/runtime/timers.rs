@@ -10,6 +10,7 @@ use memring_cluster::now::Mono;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
 
+use super::bit_set::BitSet;
 use super::ops::OpId;
 
 /// The owner of a timer.
@@ -38,6 +39,11 @@ const BUCKETS: usize = 1 << LEVEL_BITS;
 
 /// Three levels reach 65 milliseconds, 4 seconds and 4 minutes. Later timers wait in one more bucket.
 const LEVELS: usize = 3;
+
+/// The number of ticks that each level covers.
+const LEVEL_0_TICKS: u64 = 1 << LEVEL_BITS;
+const LEVEL_1_TICKS: u64 = LEVEL_0_TICKS << LEVEL_BITS;
+const LEVEL_2_TICKS: u64 = LEVEL_1_TICKS << LEVEL_BITS;
 
 /// The initial capacity of a bucket, so that no request pays for growing it.
 const BUCKET_CAPACITY: usize = 16;
@@ -115,8 +121,8 @@ pub(crate) struct Timers {
     past: Mono,
     /// The buckets of all levels, and one for later timers.
     buckets: Vec<Bucket>,
-    /// For each level a bit for each bucket that is not empty.
-    occupied: [u64; LEVELS + 1],
+    /// The buckets of each level that are not empty.
+    occupied: [BitSet; LEVELS + 1],
     /// Due timers that the caller has not taken yet.
     due: VecDeque<TimerEntry>,
     /// Always empty: the allocation of the last bucket that was processed.
@@ -130,7 +136,7 @@ impl Timers {
         Self {
             past: Mono(0),
             buckets,
-            occupied: [0; LEVELS + 1],
+            occupied: [BitSet::EMPTY; LEVELS + 1],
             due: VecDeque::new(),
             scratch: Vec::new(),
             is_crowded: false,
@@ -149,7 +155,7 @@ impl Timers {
         bucket.entries.push(TimerEntry { at, timer });
         bucket.live += 1;
         bucket.earliest = bucket.earliest.min(at);
-        self.occupied[id.level] |= 1 << id.index;
+        self.occupied[id.level].insert(id.index);
         at
     }
 
@@ -168,7 +174,7 @@ impl Timers {
             bucket.sweep(&mut is_live);
             bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.live));
             if bucket.entries.is_empty() {
-                self.occupied[number / BUCKETS] &= !(1 << (number % BUCKETS));
+                self.occupied[number / BUCKETS].remove(number % BUCKETS);
             }
         }
     }
@@ -184,7 +190,7 @@ impl Timers {
         bucket.live = bucket.live.saturating_sub(1);
         if bucket.live == 0 {
             bucket.clear();
-            self.occupied[id.level] &= !(1 << id.index);
+            self.occupied[id.level].remove(id.index);
         }
     }
 
@@ -219,9 +225,9 @@ impl Timers {
 
         // The highest 6-bit digit in which the two ticks differ gives the level.
         let level = match tick ^ past_tick {
-            0..0x40 => 0,
-            0x40..0x1000 => 1,
-            0x1000..0x4_0000 => 2,
+            0..LEVEL_0_TICKS => 0,
+            LEVEL_0_TICKS..LEVEL_1_TICKS => 1,
+            LEVEL_1_TICKS..LEVEL_2_TICKS => 2,
             _ => return BucketId::OVERFLOW,
         };
 
@@ -231,8 +237,8 @@ impl Timers {
 
     /// The first bucket in time that is not empty. All of a lower level comes before all of a higher one.
     fn first(&self) -> Option<BucketId> {
-        let level = self.occupied.iter().position(|bits| *bits != 0)?;
-        Some(BucketId { level, index: self.occupied[level].trailing_zeros() as usize })
+        let level = self.occupied.iter().position(|buckets| !buckets.is_empty())?;
+        Some(BucketId { level, index: self.occupied[level].lowest() })
     }
 
     /// Returns the first and the last microsecond of a bucket.
@@ -264,7 +270,7 @@ impl Timers {
             bucket.sweep(&mut *is_live);
             let entries = std::mem::replace(&mut bucket.entries, std::mem::take(&mut self.scratch));
             bucket.clear();
-            self.occupied[id.level] &= !(1 << id.index);
+            self.occupied[id.level].remove(id.index);
 
             // Everything before this bucket is done, and on the lowest level everything up to now.
             let reached = if id.level == 0 { ends.min(now) } else { begins };
