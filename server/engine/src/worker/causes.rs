@@ -36,7 +36,7 @@ impl Worker {
                 read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect()
             }
             Purpose::Compare(op, index) => {
-                reads.compared_for(*op, Some(*index)).into_iter().map(Cause::Client).collect()
+                reads.clients_of_comparison(*op, *index).into_iter().map(Cause::Client).collect()
             }
             Purpose::Write(attempt) => Causes::from_iter(self.cause_of_write(*attempt)),
             Purpose::Replicate(op)
@@ -73,7 +73,7 @@ impl Worker {
         let ticket = match self.dispatcher.commands.reads.shape(gather)? {
             ReplyShape::Values { ticket, .. } => *ticket,
             ReplyShape::Meta(call) => call.ticket(),
-            ReplyShape::Compared(get, _) => self.dispatcher.commands.reads.compared_for(*get, None).pop()?,
+            ReplyShape::Compared(get, _) => self.dispatcher.commands.reads.client_of_multi_get(*get)?,
         };
         Some(Cause::Client(ticket))
     }

@@ -14,7 +14,7 @@ use memring_protocol::version::Slot;
 use memring_store::disk::{DiskRead, LoadOutcome};
 
 use super::command::{Commands, FlushRound, Requester};
-use super::read::READ_TIMEOUT;
+use super::read::{EndedMetaRead, READ_TIMEOUT};
 use super::replica_requests;
 use super::runtime::calls::PeerCall;
 use super::runtime::context::Context;
@@ -54,8 +54,8 @@ impl Dispatcher {
                 }
             } else if commands.writes.take_local_reply(ctx) {
                 // The call has handled a reply of this thread's leader side.
-            } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
-                commands.end_meta_read(ctx, key, call, found);
+            } else if let Some(EndedMetaRead { key, call, result }) = commands.reads.ended.pop_front() {
+                commands.end_meta_read(ctx, key, call, result);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
                 // A read repair has the key's leader bring the replicas to the newest version.
                 let requester = Requester::Read(disputed.read_id);

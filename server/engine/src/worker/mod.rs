@@ -285,7 +285,7 @@ impl Worker {
     /// Runs the timers that are due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         // Clients must not wait for ever if the caller forgot `release_queries`.
-        self.dispatcher.commands.reads.hold_queries(false);
+        self.dispatcher.commands.reads.stop_holding_queries();
         self.run_step(now, effects, Dispatcher::run_timers);
     }
 
@@ -331,12 +331,12 @@ impl Worker {
     /// [`Worker::release_queries`] before the thread blocks. A step sends the queries anyway once 4096 are held, and
     /// [`Worker::on_timer`] also releases them.
     pub fn hold_queries(&mut self) {
-        self.dispatcher.commands.reads.hold_queries(true);
+        self.dispatcher.commands.reads.hold_queries();
     }
 
     /// Sends the queries held back since [`Worker::hold_queries`]. Similar queries to one peer share a message.
     pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.dispatcher.commands.reads.hold_queries(false);
+        self.dispatcher.commands.reads.stop_holding_queries();
         if self.dispatcher.commands.reads.are_queries_due() {
             // Each step ends by sending what is due.
             self.run_step(now, effects, |_, _| {});

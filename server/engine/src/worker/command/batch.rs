@@ -13,15 +13,16 @@ use memring_protocol::level::{Level, majority};
 use memring_protocol::message::{GetMutation, Mutation};
 
 use super::Commands;
-use super::deferred::{DeferredCommand, KeyOperation, Plan};
+use super::deferred::{Candidate, DeferredCommand, KeyOperation, Plan};
 use super::parent::{Requester, WriteParent};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
+use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::runtime::watch::PriorState;
-use crate::worker::write::{BatchResult, EndedWrite, WriteResult, WriteTarget, replicas_take_batches};
+use crate::worker::write::{BatchResult, EndedBatch, EndedWrite, WriteResult, WriteTarget, replicas_take_batches};
 
 /// The most bytes of values in a batch, so that it fits one frame and holds up no other message for long.
 const VALUE_BYTES_MAX: usize = 256 * 1024;
@@ -46,7 +47,7 @@ impl Commands {
     /// from `first_effect` on.
     #[inline(never)]
     pub(crate) fn advance_deferred(&mut self, ctx: &mut Context<'_>, first_effect: usize) {
-        while let Some((parent, result)) = self.writes.ended_batches.pop_front() {
+        while let Some(EndedBatch { parent, result }) = self.writes.ended_batches.pop_front() {
             let Requester::Batch(tickets) = parent.requester else {
                 unreachable!("only deferred commands form batches")
             };
@@ -71,7 +72,8 @@ impl Commands {
     fn start_group(&mut self, ctx: &mut Context<'_>, first: Ticket) -> bool {
         let merged = self.mergeable_from(ctx, first);
         let has_more = self.deferred.has_followers(merged.last().copied().unwrap_or(first));
-        if has_more && self.start_batch(ctx, first, merged.len().max(1) + 1) {
+        let len_without_batch = merged.len().max(1);
+        if has_more && self.start_batch(ctx, first, len_without_batch + 1) {
             return true;
         }
 
@@ -93,7 +95,7 @@ impl Commands {
         let key = operation.key();
         let level = write_level(ctx, operation);
         let mut builder = BatchBuilder { ctx, key, level, mutations: Vec::new(), value_bytes: 0, wants_value: None };
-        let mut tickets = self.deferred.chain_from(first, |operation, overtakes| builder.push(operation, overtakes));
+        let mut tickets = self.deferred.chain_from(first, |candidate| builder.push(candidate));
 
         let last_write = tickets.iter().rposition(|ticket| !self.deferred.operation(*ticket).is_read());
         tickets.truncate(last_write.map_or(0, |last| last + 1));
@@ -150,7 +152,7 @@ impl Commands {
 
 impl BatchBuilder<'_, '_> {
     /// Adds the next command, and returns whether it may be in this batch.
-    fn push(&mut self, operation: &KeyOperation, would_overtake: bool) -> bool {
+    fn push(&mut self, Candidate { operation, would_overtake }: Candidate<'_>) -> bool {
         let Some(mutation) = mutation_of(operation) else { return false };
         let value_len = if let Mutation::Store(store) = &mutation { store.new.value.len() } else { 0 };
         let has_space = self.mutations.len() < BATCH_MUTATIONS_MAX
@@ -187,7 +189,7 @@ impl BatchBuilder<'_, '_> {
     /// Returns how long the value will be after the accepted commands, as far as this node's copy shows that.
     fn local_value_len(&self) -> usize {
         let held_len =
-            self.ctx.shared.store.with_item(self.ctx.cluster_time(), self.key, false, |item| item.value_len());
+            self.ctx.shared.store.with_item(self.ctx.cluster_time(), self.key, AS_PEEK, |item| item.value_len());
         let len_after = |len: usize, mutation: &Mutation| match mutation {
             Mutation::Store(store) if keeps_value(mutation) => len + store.new.value.len(),
             Mutation::Store(store) => store.new.value.len(),

@@ -37,6 +37,14 @@ pub(super) enum KeyOperation {
     Write { target: WriteTarget, mutation: Mutation, requester: Requester },
 }
 
+/// A command that may continue a group.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate<'a> {
+    pub(super) operation: &'a KeyOperation,
+    /// Whether it would start before ready commands for other keys, which a removal must not.
+    pub(super) would_overtake: bool,
+}
+
 /// What a command does once its predecessors are answered.
 #[derive(Debug)]
 pub(super) enum Plan {
@@ -134,12 +142,7 @@ impl DeferredCommands {
     }
 
     /// Returns `first` and the next commands of its key, as long as they wait only for each other and `accepts` them.
-    /// That also learns whether a command would overtake ready ones for other keys, which a removal must not.
-    pub(super) fn chain_from(
-        &self,
-        first: Ticket,
-        mut accepts: impl FnMut(&KeyOperation, bool) -> bool,
-    ) -> Vec<Ticket> {
+    pub(super) fn chain_from(&self, first: Ticket, mut accepts: impl FnMut(Candidate<'_>) -> bool) -> Vec<Ticket> {
         let key = self.operation(first).key();
         let mut chain = Vec::new();
         let mut candidates = BTreeSet::from([first]);
@@ -155,7 +158,7 @@ impl DeferredCommands {
                 State::Ready | State::Running => true,
             };
             let would_overtake = self.has_ready() && admitted.is_none();
-            if !is_next || !matches!(plan, Plan::Start) || !accepts(operation, would_overtake) {
+            if !is_next || !matches!(plan, Plan::Start) || !accepts(Candidate { operation, would_overtake }) {
                 break;
             }
 

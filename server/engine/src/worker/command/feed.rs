@@ -31,9 +31,9 @@ impl Commands {
             }
             FeedRequest::Flush { prefix, over_s } => {
                 let schedule = if !prefix.is_empty() {
-                    FlushSchedule::Prefix(prefix, None)
+                    FlushSchedule::Prefix { prefix, at: None }
                 } else if over_s > 0 && ctx.shared.store.flush().running(now).is_none() {
-                    FlushSchedule::Over(u64::from(over_s) * 1000)
+                    FlushSchedule::Over { over_ms: u64::from(over_s) * 1000 }
                 } else {
                     FlushSchedule::Now
                 };

@@ -53,10 +53,15 @@ pub(crate) enum FlushSender {
 pub(crate) enum FlushSchedule {
     Now,
     At(UnixMillis),
-    /// Partition by partition, over this many milliseconds.
-    Over(u64),
+    /// Partition by partition.
+    Over {
+        over_ms: u64,
+    },
     /// Only for the keys with this prefix, at this time or now.
-    Prefix(Bytes, Option<UnixMillis>),
+    Prefix {
+        prefix: Bytes,
+        at: Option<UnixMillis>,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,7 +101,7 @@ impl Commands {
             return ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.cluster.no_ring_text())));
         };
 
-        let is_paced = matches!(schedule, FlushSchedule::Over(_));
+        let is_paced = matches!(schedule, FlushSchedule::Over { .. });
         if is_paced && ctx.shared.store.flush().running(ctx.cluster_time()).is_some() {
             // Only one gradual (paced) flush can run. A second would force the rest of the first to happen at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
@@ -110,7 +115,7 @@ impl Commands {
         let acked = Slots::from_slice(&[me]);
 
         let mut support = SupportCheck::default();
-        let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
+        let probe = if matches!(schedule, FlushSchedule::Prefix { .. }) {
             support.on_report(&ctx.shared.features.of_members(ctx.topology, Features::PREFIX_FLUSHES));
             ctx.shared.flushes().prefix_request(PrefixTable::default())
         } else {
@@ -273,10 +278,14 @@ impl FlushOp {
     fn log_in_feeds(&self, ctx: &mut Context<'_>, id: OpId, stamp: Stamp) {
         let now = ctx.cluster_time();
         let (prefix, over_s) = match &self.schedule {
-            FlushSchedule::At(at) | FlushSchedule::Prefix(_, Some(at)) if at.0 >= now.0 + LOGGED_DELAY_MS_MIN => return,
+            FlushSchedule::At(at) | FlushSchedule::Prefix { at: Some(at), .. }
+                if at.0 >= now.0 + LOGGED_DELAY_MS_MIN =>
+            {
+                return;
+            }
             FlushSchedule::Now | FlushSchedule::At(_) => (Bytes::new(), 0),
-            FlushSchedule::Over(over_ms) => (Bytes::new(), (over_ms / 1000) as u32),
-            FlushSchedule::Prefix(prefix, _) => (prefix.clone(), 0),
+            FlushSchedule::Over { over_ms } => (Bytes::new(), (over_ms / 1000) as u32),
+            FlushSchedule::Prefix { prefix, .. } => (prefix.clone(), 0),
         };
 
         let notice = FlushNotice { stamp, over_s, is_from_client: self.sender == FlushSender::Client, prefix };
@@ -290,7 +299,7 @@ impl FlushOp {
 
     /// Returns why the members cannot apply this prefix flush, at the end of its probe round.
     fn unsupported(&self, layout: &Layout) -> Option<String> {
-        if self.round == FlushRound::Commit || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
+        if self.round == FlushRound::Commit || !matches!(self.schedule, FlushSchedule::Prefix { .. }) {
             return None;
         }
         if let Some(refusal) = self.support.earlier_release(&layout.config, &self.acked) {
@@ -312,8 +321,8 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
         // `floor` flushes at once. A pending flush with a time in the past cancels any earlier delayed flush.
         FlushSchedule::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
         FlushSchedule::At(at) => FlushState { pending: Some((stamp, at)), ..none },
-        FlushSchedule::Over(over_ms) => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
-        FlushSchedule::Prefix(prefix, at) => {
+        FlushSchedule::Over { over_ms } => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
+        FlushSchedule::Prefix { prefix, at } => {
             let flush = match at {
                 Some(at) => PrefixTable::single_delayed(&prefix, stamp, at),
                 None => PrefixTable::single(&prefix, stamp),

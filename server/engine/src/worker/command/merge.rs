@@ -8,7 +8,7 @@ use memring_cluster::mutation::is_removal;
 use memring_protocol::message::{Mutation, MutationOutcome};
 
 use super::Commands;
-use super::deferred::Plan;
+use super::deferred::{Candidate, Plan};
 use super::parent::Requester;
 use crate::effect::Ticket;
 use crate::worker::read::is_observed;
@@ -25,7 +25,7 @@ impl Commands {
 
         // A delete after an expired set finds nothing.
         let is_expired = |set: &Mutation| is_removal(set, ctx.cluster_time());
-        let mut tickets = self.deferred.chain_from(first, |operation, would_overtake| {
+        let mut tickets = self.deferred.chain_from(first, |Candidate { operation, would_overtake }| {
             let may_merge = |mutation| if is_delete(mutation) { !would_overtake } else { !is_expired(mutation) };
             operation.overwrite().is_some_and(may_merge)
         });

@@ -8,6 +8,7 @@
 use memring_cluster::mutation::counts_as_cas;
 use memring_messages::WriteSource;
 use memring_protocol::entry::Expiry;
+use memring_protocol::estimate::ReadCounts;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{
@@ -281,13 +282,13 @@ impl Commands {
                     ctx.tally.count_in_namespace(key.as_bytes(), true);
                     ctx.shared.sample_read(key.digest().token(), key.as_bytes(), Some(fetched.item.value.len()));
                 }
-                ctx.tally.count_reads(kind, 1, 0); // one hit, no miss
+                ctx.tally.count_reads(kind, ReadCounts { hits: 1, misses: 0 });
                 ctx.tally.count_hit(kind, key.len(), fetched.item.value.len());
 
                 hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
-                ctx.tally.count_reads(ReadKind::Get, 0, 1); // a miss counts as a get, even with `T`
+                ctx.tally.count_reads(ReadKind::Get, ReadCounts { hits: 0, misses: 1 });
                 ctx.tally.count_in_namespace(key.as_bytes(), false);
                 ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
 

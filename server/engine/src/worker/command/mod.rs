@@ -245,7 +245,8 @@ impl Commands {
             Command::FlushAll { exptime, .. } => self.flush_at(ctx, ticket, None, *exptime),
             Command::FlushPrefix { prefix, exptime, .. } => self.flush_at(ctx, ticket, Some(*prefix), *exptime),
             Command::FlushOver { seconds, .. } => {
-                self.flush(ctx, ticket, FlushSchedule::Over(u64::from(*seconds) * 1000), FlushSender::Client)
+                let schedule = FlushSchedule::Over { over_ms: u64::from(*seconds) * 1000 };
+                self.flush(ctx, ticket, schedule, FlushSender::Client);
             }
             Command::Explain { key } => self.explains.start(ctx, ticket, key.to_key()),
             Command::Version => respond(ctx, ticket, Response::Version(VERSION)),
@@ -292,7 +293,7 @@ impl Commands {
     fn flush_at(&mut self, ctx: &mut Context<'_>, ticket: Ticket, prefix: Option<&[u8]>, exptime: Option<i64>) {
         let at = exptime.and_then(|exptime| ctx.shared.wall_clock.flush_moment(exptime, ctx.cluster_time()));
         let schedule = match prefix {
-            Some(prefix) => FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at),
+            Some(prefix) => FlushSchedule::Prefix { prefix: Bytes::copy_from_slice(prefix), at },
             None => at.map_or(FlushSchedule::Now, FlushSchedule::At),
         };
         self.flush(ctx, ticket, schedule, FlushSender::Client);

@@ -8,6 +8,7 @@ use memring_store::{ItemLookup, ItemView};
 
 use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath};
 use crate::worker::read::is_only_copy;
+use crate::worker::runtime::access::AS_ACCESS;
 
 impl FastPath<'_> {
     /// Appends the answer to `out`. Returns `None` if the request needs the general path.
@@ -35,7 +36,7 @@ impl FastPath<'_> {
             Some(value_len)
         };
 
-        let status = match self.shared.store.lookup(self.now, key, true, put) {
+        let status = match self.shared.store.lookup(self.now, key, AS_ACCESS, put) {
             ItemLookup::Found(value_len) => {
                 self.count_single_get(key, Some(value_len));
                 AnswerStatus::Hit

@@ -10,6 +10,7 @@ mod meta;
 
 use bytes::BytesMut;
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::estimate::ReadCounts;
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::level::Level;
@@ -21,6 +22,7 @@ use memring_store::{EntryChange, ItemLookup, ItemView, PREFETCH_KEYS_MAX, Update
 use smallvec::SmallVec;
 
 use super::read::is_only_copy;
+use super::runtime::access::AS_ACCESS;
 use super::runtime::block::put_block;
 use super::runtime::tally::{CommandCounters, ReadKind};
 use crate::state::feed::Record;
@@ -207,7 +209,7 @@ impl FastPath<'_> {
         }
         put_end(out);
 
-        self.tally.count_reads(ReadKind::Get, get.hits, get.misses);
+        self.tally.count_reads(ReadKind::Get, ReadCounts { hits: get.hits, misses: get.misses });
         for NamespaceHit { namespace, is_hit } in get.namespace_hits {
             self.tally.namespace_reads.count(namespace, is_hit);
         }
@@ -271,7 +273,7 @@ impl FastPath<'_> {
             Some(value_len)
         };
 
-        let value_len = match self.shared.store.lookup(self.now, key, true, put) {
+        let value_len = match self.shared.store.lookup(self.now, key, AS_ACCESS, put) {
             ItemLookup::Found(value_len) => {
                 get.hits += 1;
                 Some(value_len)
@@ -294,7 +296,7 @@ impl FastPath<'_> {
     #[inline(always)]
     fn count_single_get(&self, key: KeyRef<'_>, value_len: Option<usize>) {
         let is_hit = value_len.is_some();
-        self.tally.count_reads(ReadKind::Get, u64::from(is_hit), u64::from(!is_hit));
+        self.tally.count_reads(ReadKind::Get, ReadCounts { hits: is_hit.into(), misses: (!is_hit).into() });
         self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         if let Some(value_len) = value_len {
             self.tally.count_hit(ReadKind::Get, key.len(), value_len);

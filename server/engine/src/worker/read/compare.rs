@@ -11,6 +11,7 @@ use bytes::Bytes;
 use memring_cluster::now::Mono;
 use memring_messages::{Reply, Request};
 use memring_protocol::entry::Item;
+use memring_protocol::estimate::ReadCounts;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
@@ -79,9 +80,8 @@ impl<M> Reads<M> {
         let mut group = KeyGroup::default();
         'keys: while group.refill(ctx, &mut rest) {
             for (key, confirmation) in group.prefetched(ctx) {
-                let gathered =
-                    copies.push(ctx, key, confirmation, |item, out| append_block(item, key, get.with_cas, out));
-                if let Some(row) = gathered {
+                let row = copies.push(ctx, key, confirmation, |item, out| append_block(item, key, get.with_cas, out));
+                if row.is_gathered() {
                     reads.reserve(copies.remaining() + 1);
                     reads.push(row.to_read(&copies.keys));
                 }
@@ -139,7 +139,8 @@ impl<M> Reads<M> {
                 }
 
                 let confirmation = confirmation.filter(|confirmation| confirmation.others == 1);
-                if let Some(row) = copies.push(ctx, key, confirmation, append_value) {
+                let row = copies.push(ctx, key, confirmation, append_value);
+                if row.is_gathered() {
                     self.start_alone(ctx, gets[copies.rows.len() - 1], row.to_read(&copies.keys));
                 }
             }
@@ -155,7 +156,7 @@ impl<M> Reads<M> {
             return self.reply_buffers.put_back(buffer);
         }
 
-        let gathered = (0..).zip(&rows).filter(|(_, row)| matches!(row.result, RowResult::Gathered));
+        let gathered = (0..).zip(&rows).filter(|(_, row)| row.is_gathered());
         let gathered_rows = gathered.map(|(index, _)| index).take(reads.len()).collect();
 
         let is_hedged = matches!(clients, Clients::Single(_));
@@ -263,15 +264,21 @@ impl<M> Reads<M> {
         }
     }
 
-    /// Returns the clients that wait for a request, or for a gather if `request` is `None`.
-    pub(crate) fn compared_for(&self, id: OpId, request: Option<u32>) -> Vec<Ticket> {
+    /// Returns the clients that wait for the request number `index`.
+    pub(crate) fn clients_of_comparison(&self, id: OpId, index: u32) -> Vec<Ticket> {
         let Some(gets) = self.comparisons.get(id) else { return Vec::new() };
-        let request = request.and_then(|index| gets.requests.get(index as usize)?.as_ref());
+        let request = gets.requests.get(index as usize).and_then(Option::as_ref);
         let rows = request.iter().flat_map(|request| &request.rows);
-
         match &gets.clients {
             Clients::Single(all) => rows.map(|row| all[usize::from(*row)].ticket).collect(),
             Clients::Multi { get, .. } => vec![get.ticket],
+        }
+    }
+
+    pub(crate) fn client_of_multi_get(&self, id: OpId) -> Option<Ticket> {
+        match &self.comparisons.get(id)?.clients {
+            Clients::Single(_) => None,
+            Clients::Multi { get, .. } => Some(get.ticket),
         }
     }
 
@@ -293,7 +300,7 @@ impl<M> Reads<M> {
     /// Reads rows from their replicas, unless that has begun already. `avoided` has failed to answer for them.
     fn gather(&mut self, ctx: &mut Context<'_>, id: OpId, mut rows: Vec<u16>, avoided: Option<Slot>) {
         let Some(gets) = self.comparisons.get_mut(id).filter(|_| !rows.is_empty()) else { return };
-        rows.retain(|row| !matches!(gets.rows[usize::from(*row)].result, RowResult::Gathered));
+        rows.retain(|row| !gets.rows[usize::from(*row)].is_gathered());
 
         let mut reads = KeyReads::with_capacity(rows.len());
         for row in &rows {
@@ -354,7 +361,8 @@ impl ComparedGets {
             };
 
             let value_len = values.first().map(|(_, item)| item.value.len());
-            ctx.tally.count_reads(ReadKind::Get, value_len.is_some().into(), value_len.is_none().into());
+            let counts = ReadCounts { hits: value_len.is_some().into(), misses: value_len.is_none().into() };
+            ctx.tally.count_reads(ReadKind::Get, counts);
             count_answered_key(ctx, row.token, &self.keys[row.key()], value_len);
 
             let GetRequest { ticket, with_cas } = gets[index];
@@ -375,7 +383,7 @@ impl ComparedGets {
             count_answered_key(ctx, row.token, &keys[row.key()], value_len);
             hits += usize::from(value_len.is_some());
         }
-        ctx.tally.count_reads(ReadKind::Get, hits as u64, (rows.len() - hits) as u64);
+        ctx.tally.count_reads(ReadKind::Get, ReadCounts { hits: hits as u64, misses: (rows.len() - hits) as u64 });
 
         if gathered.is_empty() {
             return ctx.effects.push(Effect::Respond(get.ticket, Response::Blocks(std::mem::take(buffer))));

@@ -6,6 +6,7 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};
 use memring_store::{ItemLookup, ItemView};
 
+use crate::worker::runtime::access::AS_ACCESS;
 use crate::worker::runtime::context::Context;
 
 /// What a read of one key needs besides the local copy. A replica *confirms* a key by saying that it has the same
@@ -33,7 +34,7 @@ impl<T> LocalCopy<T> {
         key: KeyRef<'_>,
         copy: impl FnOnce(&ItemView<'_>) -> Option<T>,
     ) -> Option<Self> {
-        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, copy);
+        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, AS_ACCESS, copy);
 
         match lookup {
             ItemLookup::Found(hit) => Some(Self { version, hit: Some(hit) }),

@@ -84,7 +84,7 @@ impl LocalCopies {
         std::mem::replace(self, rest)
     }
 
-    /// Adds the row of the next key. Returns it if its copy cannot be compared.
+    /// Adds the row of the next key, and returns it. The key is gathered if its copy cannot be compared.
     #[inline(always)]
     pub(super) fn push(
         &mut self,
@@ -92,14 +92,14 @@ impl LocalCopies {
         key: KeyRef<'_>,
         confirmation: Option<&Confirmation<'_>>,
         append: impl FnOnce(&ItemView<'_>, &mut BytesMut) -> Option<BufferedItem>,
-    ) -> Option<Row> {
+    ) -> Row {
         let result = self.read(ctx, key, confirmation, append).unwrap_or(RowResult::Gathered);
         let row =
             Row { token: key.digest().token(), key_start: self.key_offset as u32, key_len: key.len() as u8, result };
 
         self.key_offset += key.len();
         self.rows.push(row);
-        matches!(result, RowResult::Gathered).then_some(row)
+        row
     }
 
     /// Returns `None` if the value is large or not in memory, or if too few replicas are usable.
@@ -149,6 +149,11 @@ impl LocalCopies {
 }
 
 impl Row {
+    #[inline]
+    pub(super) fn is_gathered(&self) -> bool {
+        matches!(self.result, RowResult::Gathered)
+    }
+
     /// Where the key is among all keys.
     #[inline]
     pub(super) fn key(&self) -> Range<usize> {

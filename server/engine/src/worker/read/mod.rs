@@ -87,8 +87,13 @@ pub(crate) struct DisputedRead {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadUnmet;
 
-/// The key of a meta command, its state, and the result of its read.
-pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
+/// The finished read of a meta command.
+#[derive(Debug)]
+pub(crate) struct EndedMetaRead<M> {
+    pub(crate) key: Key,
+    pub(crate) call: M,
+    pub(crate) result: Result<ReadHit, ReadUnmet>,
+}
 
 /// The reads in flight on one worker.
 #[derive(Debug)]
@@ -104,7 +109,7 @@ pub(crate) struct Reads<M> {
     /// The keys for which the dispatcher is to start a read repair.
     pub(crate) disputed: VecDeque<DisputedRead>,
     /// The results that the dispatcher is to pass to meta commands.
-    pub(crate) ended: VecDeque<MetaReadResult<M>>,
+    pub(crate) ended: VecDeque<EndedMetaRead<M>>,
 }
 
 impl<M> Reads<M> {
@@ -201,7 +206,8 @@ impl<M> Reads<M> {
 
     /// Opens a gather whose results are supplied by writes, through [`Reads::set_result`].
     pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: ReplyShape<M>, reads: KeyReads) -> OpId {
-        let gather = self.new_gather(ctx, shape, reads, None, true);
+        let is_access = true;
+        let gather = self.new_gather(ctx, shape, reads, None, is_access);
         self.gathers.insert(gather)
     }
 
@@ -410,7 +416,7 @@ impl<M> Reads<M> {
             ReplyShape::Meta(call) => {
                 if let Some(KeyRead { key, mut state, .. }) = reads.pop() {
                     let result = if unmet { Err(ReadUnmet) } else { Ok(state.take_hit()) };
-                    self.ended.push_back((key, call, result));
+                    self.ended.push_back(EndedMetaRead { key, call, result });
                 }
             }
         }

@@ -21,13 +21,19 @@ const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 /// A message that gets a second key makes room for so many, because growing from one key takes several copies.
 const FIRST_GROWTH_KEYS: usize = 15;
 
+/// Whether a replica has deferred a key before.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum QueryKind {
+    First,
+    Retry,
+}
+
 /// The queries of one message.
 #[derive(Debug)]
 struct QueryMessage {
     slot: Slot,
     options: ReadOptions,
-    /// Whether the replica has deferred these keys before.
-    is_retry: bool,
+    kind: QueryKind,
     keys: ReadKeys,
     read_ids: KeyReadIds,
 }
@@ -56,18 +62,18 @@ impl QueryMessages {
     }
 
     pub(crate) fn push(&mut self, slot: Slot, options: ReadOptions, read_id: KeyReadId, key: &Key) {
-        self.add(slot, options, false, read_id, key);
+        self.add(slot, options, QueryKind::First, read_id, key);
     }
 
     /// Queues a key that a replica has answered with `Later`. It shares no message with new keys, or the replica would
     /// defer it again in their favour.
     #[cold]
     pub(crate) fn push_retry(&mut self, slot: Slot, options: ReadOptions, read_id: KeyReadId, key: &Key) {
-        self.add(slot, options, true, read_id, key);
+        self.add(slot, options, QueryKind::Retry, read_id, key);
     }
 
     #[inline(always)]
-    fn add(&mut self, slot: Slot, options: ReadOptions, is_retry: bool, read_id: KeyReadId, key: &Key) {
+    fn add(&mut self, slot: Slot, options: ReadOptions, kind: QueryKind, read_id: KeyReadId, key: &Key) {
         self.waiting += 1;
 
         // The last message of its kind: the messages before it are full.
@@ -75,7 +81,7 @@ impl QueryMessages {
             .messages
             .iter_mut()
             .rev()
-            .find(|message| message.slot == slot && message.options == options && message.is_retry == is_retry);
+            .find(|message| message.slot == slot && message.options == options && message.kind == kind);
         let has_space =
             |keys| keys < READ_KEYS_MAX && (options.mode != ReadMode::Value || self.history.fits_reply(keys));
         match message.filter(|message| has_space(message.keys.len())) {
@@ -89,15 +95,19 @@ impl QueryMessages {
             None => {
                 let read_ids = KeyReadIds::from_slice(&[read_id]);
                 let keys = ReadKeys::from_buf([key.clone()]);
-                self.messages.push(QueryMessage { slot, options, is_retry, keys, read_ids });
+                self.messages.push(QueryMessage { slot, options, kind, keys, read_ids });
             }
         }
     }
 }
 
 impl<M> Reads<M> {
-    pub(crate) fn hold_queries(&mut self, held: bool) {
-        self.queries.held = held;
+    pub(crate) fn hold_queries(&mut self) {
+        self.queries.held = true;
+    }
+
+    pub(crate) fn stop_holding_queries(&mut self) {
+        self.queries.held = false;
     }
 
     /// Whether held gets must start, or queries be sent, at the end of this step.

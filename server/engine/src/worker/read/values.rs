@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::Item;
+use memring_protocol::estimate::ReadCounts;
 use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
@@ -37,7 +38,7 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: &mut [KeyRead], with_cas
     }
 
     let hits = values.len() as u64;
-    ctx.tally.count_reads(kind, hits, count - hits);
+    ctx.tally.count_reads(kind, ReadCounts { hits, misses: count - hits });
     Response::Values { with_cas, values }
 }
 

@@ -4,6 +4,7 @@
 //! old item, so it counts the hits by class.
 
 use memring_cluster::mutation::counts_as_cas;
+use memring_protocol::estimate::ReadCounts;
 use memring_protocol::message::{ArithmeticStep, Mutation, MutationOutcome};
 use memring_store::item_size;
 
@@ -36,7 +37,7 @@ impl CommandCounters<'_> {
 
     /// Counts the keys of a read.
     #[inline]
-    pub(crate) fn count_reads(self, kind: ReadKind, hits: u64, misses: u64) {
+    pub(crate) fn count_reads(self, kind: ReadKind, ReadCounts { hits, misses }: ReadCounts) {
         let counters = self.counters;
         if kind == ReadKind::Touch {
             counters.touch_hits.add(hits);

@@ -14,7 +14,7 @@ use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
 use super::lineage_query::FetchedLineage;
-use super::outcome::Outcome;
+use super::outcome::{BATCH_DECLINED, Outcome};
 use super::retry::{Resolution, RetriedWrite};
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
@@ -184,7 +184,8 @@ impl<'a> OrderedWrite<'a, '_> {
             Resolution::Answer(outcome) => outcome,
         };
         if base.is_some() {
-            return Some(self.adopt_in_term(held, base.cloned(), outcome, false));
+            let counts_as_read = false;
+            return Some(self.adopt_in_term(held, base.cloned(), outcome, counts_as_read));
         }
 
         // The key is absent, and a late copy of the earlier attempt must not change that.
@@ -356,9 +357,8 @@ impl<'a> OrderedWrite<'a, '_> {
     }
 }
 
-/// The result that makes the coordinator run the commands of a batch one by one.
 fn declined_batch() -> ApplyResult {
-    ApplyResult::Unchanged(Outcome::One(MutationOutcome::TooLarge), None)
+    ApplyResult::Unchanged(Outcome::One(BATCH_DECLINED), None)
 }
 
 /// Returns the outcome and the entry that the leader has made of a plain set with this version.

@@ -10,6 +10,13 @@ use memring_protocol::version::Slot;
 use super::operation::{WriteOp, WriteResult, after_doubt};
 use crate::worker::runtime::context::Context;
 
+/// A finished batch, for its parent.
+#[derive(Debug)]
+pub(crate) struct EndedBatch<P> {
+    pub(crate) parent: P,
+    pub(crate) result: BatchResult,
+}
+
 /// How a batch has ended.
 #[derive(Debug)]
 pub(crate) enum BatchResult {

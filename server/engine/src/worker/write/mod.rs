@@ -47,13 +47,13 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use self::absent_delete::{EarlyReply, record_early_reply, redirect_delete, send_to_others};
 use self::attempt::{begin_attempt, new_id};
-pub(crate) use self::batch::{BatchResult, replicas_take_batches};
+pub(crate) use self::batch::{BatchResult, EndedBatch, replicas_take_batches};
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
 pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered, may_retry};
-use self::outcome::Outcome;
+use self::outcome::{BATCH_DECLINED, Outcome};
 use self::own_copy::OwnCopyFetch;
-use self::takeover::nominate;
+use self::takeover::{RelayedAttempt, nominate};
 use self::target::{choose_destination, has_no_destination, lacks_replicas};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
@@ -103,7 +103,7 @@ pub(crate) struct Writes<P> {
     retries: RetryBudget,
     /// Finished writes, which the dispatcher passes to their parents.
     pub(crate) ended: VecDeque<EndedWrite<P>>,
-    pub(crate) ended_batches: VecDeque<(P, BatchResult)>,
+    pub(crate) ended_batches: VecDeque<EndedBatch<P>>,
 }
 
 impl<P> Writes<P> {
@@ -185,10 +185,11 @@ impl<P> Writes<P> {
         if ctx.mono() >= write.deadline || ctx.shared.peers.is_partition_silent(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
         }
-        if write.mutations.one().is_none() && !replicas_take_batches(ctx, write.key.partition()) {
+        let is_batch = matches!(write.mutations, Mutations::Batch(_));
+        if is_batch && !replicas_take_batches(ctx, write.key.partition()) {
             // An older release has become a replica since the batch began. That has the effect of a leader's refusal.
             let Some(write) = self.writes.close(id, ctx) else { return };
-            return self.end(write, WriteResult::Done(MutationOutcome::TooLarge));
+            return self.end(write, WriteResult::Done(BATCH_DECLINED));
         }
 
         let Some(destination) = choose_destination(ctx, write) else {
@@ -313,7 +314,7 @@ impl<P> Writes<P> {
     #[cold]
     pub(crate) fn on_relayed(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let reply = reply.filter(|reply| matches!(reply, Reply::Write(_) | Reply::Batch(_)));
-        let Some((attempt, reply)) = self.leader.on_relay_reply(ctx, id, reply) else { return };
+        let Some(RelayedAttempt { attempt, reply }) = self.leader.on_relay_reply(ctx, id, reply) else { return };
         let Some(write) = self.writes.get_mut(attempt.write).filter(|write| write.attempt == attempt.number) else {
             return;
         };
@@ -526,7 +527,7 @@ impl<P> Writes<P> {
             Outcome::One(outcome) => self.end(write, WriteResult::Done(outcome)),
             Outcome::Batch(outcomes) => {
                 let result = BatchResult::of_outcomes(&write, outcomes);
-                self.ended_batches.push_back((write.parent, result));
+                self.ended_batches.push_back(EndedBatch { parent: write.parent, result });
             }
         }
     }
@@ -547,15 +548,15 @@ impl<P> Writes<P> {
             return self.end_too_large(write, result);
         }
 
-        let result = match (write.mutations.one(), result) {
-            (None, result) => {
+        let result = match (&write.mutations, result) {
+            (Mutations::Batch(_), result) => {
                 let result = BatchResult::of_failure(&write, result);
-                return self.ended_batches.push_back((write.parent, result));
+                return self.ended_batches.push_back(EndedBatch { parent: write.parent, result });
             }
-            (Some(mutation), WriteResult::Done(outcome)) if write.retry.is_some() => {
+            (Mutations::One(mutation), WriteResult::Done(outcome)) if write.retry.is_some() => {
                 after_doubt(&write, mutation, outcome)
             }
-            (Some(_), result) => result,
+            (Mutations::One(_), result) => result,
         };
 
         if let WriteOp { key, mutations: Mutations::One(mutation), parent, .. } = write {

@@ -3,6 +3,9 @@
 use memring_messages::{Mutations, Reply};
 use memring_protocol::message::{Mutation, MutationOutcome, WriteReply};
 
+/// The outcome that makes the coordinator run the commands of a batch one by one.
+pub(super) const BATCH_DECLINED: MutationOutcome = MutationOutcome::TooLarge;
+
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Outcome {
     /// For a batch, this is the reason why none of it was applied.

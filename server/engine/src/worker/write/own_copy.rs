@@ -20,6 +20,7 @@ use super::outcome::Outcome;
 use super::unordered::{apply_stamped, chosen_token};
 use super::{WriteOp, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
+use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -140,7 +141,7 @@ fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome:
     }
 
     let metadata = |item: &ItemView<'_>| Some(OwnItem { cas: item.cas(), expiry: item.expiry(), marks: item.marks() });
-    let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, metadata);
+    let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, AS_PEEK, metadata);
     match lookup {
         ItemLookup::Found(own) => shows_outcome(&own, mutation, outcome),
         ItemLookup::Absent => true,

@@ -50,11 +50,15 @@ impl PendingPreVote {
         Some(Self { waiting, needed }).filter(|pending| !pending.is_over())
     }
 
-    /// Records that a replica hears no leader, or that its answer is lost.
-    pub(super) fn on_no_objection(&mut self, from: Slot, has_answered: bool) {
-        if has_answered && self.waiting.contains(&from) {
+    /// Records that a replica hears no leader.
+    pub(super) fn on_no_objection(&mut self, from: Slot) {
+        if self.waiting.contains(&from) {
             self.needed = self.needed.saturating_sub(1);
         }
+        self.stop_awaiting_vote(from);
+    }
+
+    pub(super) fn stop_awaiting_vote(&mut self, from: Slot) {
         self.waiting.retain(|slot| *slot != from);
     }
 

@@ -64,6 +64,22 @@ pub(crate) struct Takeover {
     waiting: Vec<OpId>,
 }
 
+/// Whether a write has found a takeover to wait for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TakeoverWait {
+    /// The end of this thread's takeover resumes the write.
+    Joined,
+    /// Another thread of this process is taking the partition over or has just done so, or this node is in no ring.
+    MustPoll,
+}
+
+/// An attempt of this thread's coordinator that was relayed.
+pub(super) struct RelayedAttempt {
+    pub(super) attempt: WriteAttempt,
+    /// `None` if it was lost.
+    pub(super) reply: Option<Reply>,
+}
+
 impl Leader {
     /// Handles a write for a partition that this node does not lead. Redirects it to the leader, relays it if its
     /// coordinator cannot reach that one, or else takes over.
@@ -92,7 +108,7 @@ impl Leader {
 
         // Set first: a takeover that fails at once sets an earlier timer.
         self.writes.set_timer(deadline, id, ctx);
-        if !self.take_over(ctx, partition, id, above, upto) {
+        if self.take_over(ctx, partition, id, above, upto) == TakeoverWait::MustPoll {
             self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
         }
     }
@@ -118,7 +134,10 @@ impl Leader {
             return self.relay(ctx, id, from);
         }
 
-        pending.on_no_objection(from, reply.is_some());
+        match reply {
+            Some(_) => pending.on_no_objection(from),
+            None => pending.stop_awaiting_vote(from),
+        }
         if pending.is_over() {
             self.resume_unopposed(ctx, id);
         }
@@ -142,7 +161,7 @@ impl Leader {
         ctx: &mut Context<'_>,
         id: OpId,
         reply: Option<Reply>,
-    ) -> Option<(WriteAttempt, Option<Reply>)> {
+    ) -> Option<RelayedAttempt> {
         // The leader answers, but cannot order the write.
         if matches!(reply, Some(Reply::Write(WriteReply::Refused(Refusal::Recovering | Refusal::NotReplica)))) {
             self.resume_unopposed(ctx, id);
@@ -150,7 +169,7 @@ impl Leader {
         }
 
         match self.writes.close(id, ctx)?.origin {
-            WriteOrigin::Local(attempt) => Some((attempt, reply)),
+            WriteOrigin::Local(attempt) => Some(RelayedAttempt { attempt, reply }),
             WriteOrigin::Remote(link, request) => {
                 ctx.effects.push(Effect::Answer(link, Message::Reply(request, reply.unwrap_or(RELAY_LOST))));
                 None
@@ -168,8 +187,8 @@ impl Leader {
         self.advance(ctx, id);
     }
 
-    /// Starts a takeover, or adds a write to the one in flight. Returns false if another thread of this process is
-    /// taking the partition over, or has just done so. The ballot is above `above` and, if possible, not above `upto`.
+    /// Starts a takeover, or adds a write to the one in flight. The ballot is above `above` and, if possible, not
+    /// above `upto`.
     fn take_over(
         &mut self,
         ctx: &mut Context<'_>,
@@ -177,18 +196,18 @@ impl Leader {
         waiting: OpId,
         above: Ballot,
         upto: Ballot,
-    ) -> bool {
+    ) -> TakeoverWait {
         if let Some(takeover) = self.takeovers.get_mut(&partition) {
             if !takeover.waiting.contains(&waiting) {
                 takeover.waiting.push(waiting);
             }
-            return true;
+            return TakeoverWait::Joined;
         }
 
-        let Some(layout) = ctx.topology.layout() else { return false };
-        let Some(me) = ctx.topology.me() else { return false };
+        let Some(layout) = ctx.topology.layout() else { return TakeoverWait::MustPoll };
+        let Some(me) = ctx.topology.me() else { return TakeoverWait::MustPoll };
         if !ctx.shared.roles.claim_takeover(partition, above) {
-            return false;
+            return TakeoverWait::MustPoll;
         }
 
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
@@ -211,7 +230,7 @@ impl Leader {
 
         self.request_promises(ctx, partition, ballot, &others);
         self.check_takeover(ctx, partition);
-        true
+        TakeoverWait::Joined
     }
 
     fn request_promises(&mut self, ctx: &mut Context<'_>, partition: Partition, ballot: Ballot, replicas: &[Slot]) {

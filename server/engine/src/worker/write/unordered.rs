@@ -84,7 +84,8 @@ pub(super) fn apply_unordered(
         let (outcome, change) = run_mutation(ctx, request, mutation, held);
         if let Some(AttemptStamp { stamp, .. }) = request.stamp.filter(|attempt| attempt.stamp <= before.stamp) {
             // The write counts as overwritten by the concurrent one.
-            return (Keep, Ok((Outcome::One(with_token(outcome, chosen_token(mutation).unwrap_or(stamp.0))), None)));
+            let cas = chosen_token(mutation).unwrap_or(stamp.0);
+            return (Keep, Ok((Outcome::One(with_token(outcome, cas)), None)));
         }
 
         let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_elsewhere(ctx, &request.key, held);
