@@ -160,8 +160,8 @@ impl BatchBuilder<'_, '_> {
             && self.value_bytes + value_len <= VALUE_BYTES_MAX;
 
         let wants_value = returns_value(operation, &mutation);
-        let transfers_needlessly = self.wants_value.zip(wants_value).is_some_and(|(earlier, own)| earlier != own)
-            || (wants_value == Some(true) && self.local_value_len() > self.returned_bytes_max(operation));
+        let transfers_needlessly =
+            wants_value.is_some_and(|wants_value| self.transfers_needlessly(operation, wants_value));
 
         // The feed logs a batch as one change, which cannot be both a write and a delete.
         let is_held_back =
@@ -174,6 +174,13 @@ impl BatchBuilder<'_, '_> {
             self.wants_value = self.wants_value.or(wants_value);
         }
         is_accepted
+    }
+
+    /// Whether the batch would return a value that a command does not want, or that it gets more cheaply by itself.
+    #[inline]
+    fn transfers_needlessly(&self, operation: &KeyOperation, wants_value: bool) -> bool {
+        let differs_from_earlier = self.wants_value.is_some_and(|earlier| earlier != wants_value);
+        differs_from_earlier || (wants_value && self.local_value_len() > self.returned_bytes_max(operation))
     }
 
     /// Returns the largest value that a command should get through a batch.

@@ -267,7 +267,7 @@ impl Commands {
         ctx.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
     }
 
-    /// Answers an `mg` or `me` with its item or a miss. As in memcached, a hit with `T` counts as a touch, not a get.
+    /// Answers an `mg` or `me` with its item or a miss.
     fn answer_fetched(&mut self, ctx: &mut Context<'_>, key: &Key, call: &MetaCall, fetched: Option<ItemResult>) {
         let response = match (call.kind, fetched) {
             (MetaKind::Debug, Some(fetched)) => debug_response(ctx.cluster_time(), key, &fetched),
@@ -275,23 +275,11 @@ impl Commands {
                 Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
-                let kind = if call.new_expiry.is_some() { ReadKind::Touch } else { ReadKind::Get };
-                if kind == ReadKind::Touch {
-                    ctx.counters.cmd_touch.increment();
-                } else {
-                    ctx.tally.count_in_namespace(key.as_bytes(), true);
-                    ctx.shared.sample_read(key.digest().token(), key.as_bytes(), Some(fetched.item.value.len()));
-                }
-                ctx.tally.count_reads(kind, ReadCounts { hits: 1, misses: 0 });
-                ctx.tally.count_hit(kind, key.len(), fetched.item.value.len());
-
+                count_fetch_hit(ctx, key, call, fetched.item.value.len());
                 hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
-                ctx.tally.count_reads(ReadKind::Get, ReadCounts { hits: 0, misses: 1 });
-                ctx.tally.count_in_namespace(key.as_bytes(), false);
-                ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
-
+                count_fetch_miss(ctx, key);
                 if call.quiet {
                     Response::Hidden
                 } else {
@@ -329,6 +317,31 @@ fn needs_leader(call: &MetaCall, found: &ReadHit) -> bool {
     let expires_soon =
         request.and_then(|get| get.recache).is_some_and(|recache| item.expiry.is_seconds_before(recache));
     expires_soon || (call.takes_lease && involves_lease(item.marks))
+}
+
+/// Counts an `mg` that has found an item. As in memcached, it is a touch and no get if it has the flag `T`.
+#[inline]
+fn count_fetch_hit(ctx: &Context<'_>, key: &Key, call: &MetaCall, value_len: usize) {
+    let kind = if call.new_expiry.is_some() { ReadKind::Touch } else { ReadKind::Get };
+    if kind == ReadKind::Touch {
+        ctx.counters.cmd_touch.increment();
+    } else {
+        let is_hit = true;
+        ctx.tally.count_in_namespace(key.as_bytes(), is_hit);
+        ctx.shared.sample_read(key.digest().token(), key.as_bytes(), Some(value_len));
+    }
+
+    ctx.tally.count_reads(kind, ReadCounts { hits: 1, misses: 0 });
+    ctx.tally.count_hit(kind, key.len(), value_len);
+}
+
+/// Counts an `mg` that has found nothing. It is a get even with the flag `T`.
+#[inline]
+fn count_fetch_miss(ctx: &Context<'_>, key: &Key) {
+    let is_hit = false;
+    ctx.tally.count_reads(ReadKind::Get, ReadCounts { hits: 0, misses: 1 });
+    ctx.tally.count_in_namespace(key.as_bytes(), is_hit);
+    ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
 }
 
 /// Counts the outcome of `ms`, `md` or `ma` as memcached does. `Exists` means that the cas value did not match.

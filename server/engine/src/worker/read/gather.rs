@@ -127,7 +127,7 @@ impl<'a> KeyReader<'a> {
         &mut self,
         read_id: KeyReadId,
         read: &mut KeyRead,
-        level: Option<Level>,
+        named_level: Option<Level>,
         counters: &Counters,
     ) -> NextStep {
         debug_assert!(
@@ -139,8 +139,7 @@ impl<'a> KeyReader<'a> {
         let layout = topology.layout();
         let partition = read.key.partition();
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
-        let names_level = level.is_some();
-        let level = level.unwrap_or_else(|| shared.levels.read_level(topology, read.key.as_bytes()));
+        let level = named_level.unwrap_or_else(|| shared.levels.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
 
         // If this node's copy is enough, a hit is final. A miss is final only if there is no other replica.
@@ -164,11 +163,7 @@ impl<'a> KeyReader<'a> {
             counters.reads_forwarded.increment();
         }
 
-        // If one copy is enough, prefer the replica that took the last write, so that clients read what they wrote.
-        // The same goes for a lease request, which reads a majority although its key is written at level one.
-        let follows_writer =
-            needed == 1 || (names_level && shared.levels.write_level(topology, read.key.as_bytes()).is_one());
-        let writer = if follows_writer { shared.roles.writer(partition) } else { None };
+        let writer = self.writer_to_prefer(&read.key, needed, named_level);
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
@@ -184,6 +179,15 @@ impl<'a> KeyReader<'a> {
         }
         read.state = KeyReadState::Querying(op);
         self.advance(read_id, read)
+    }
+
+    /// If one copy is enough, returns the replica that took the last write, so that clients read what they wrote. The
+    /// same goes for a lease request, which reads a majority although its key is written at level one.
+    #[inline(always)]
+    fn writer_to_prefer(&self, key: &Key, needed: usize, named_level: Option<Level>) -> Option<LastWriter> {
+        let is_written_at_one = || self.shared.levels.write_level(self.topology, key.as_bytes()).is_one();
+        let follows_writer = needed == 1 || (named_level.is_some() && is_written_at_one());
+        if follows_writer { self.shared.roles.writer(key.partition()) } else { None }
     }
 
     fn local_item(&self, key: &Key) -> ReadHit {

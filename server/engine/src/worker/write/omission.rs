@@ -4,6 +4,8 @@
 //! bytes, or it would drop the value, because it is full and no keeper. Both are guesses. A replica that needs the
 //! complete entry says so, and gets it.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use memring_cluster::quorum::Slots;
 use memring_messages::WriteRequest;
@@ -47,15 +49,7 @@ impl OmissionPlan {
         }
 
         let is_changed = base.is_some_and(|base| base.stamp != entry.version.stamp);
-        let mut range = 0..len;
-        for command in outcome.of_each(&request.mutations).filter(|_| is_changed) {
-            let (Mutation::Store(store), Some(MutationOutcome::Stored { .. })) = command else { continue };
-            match store.mode {
-                StoreMode::Append => range.end -= store.new.value.len(),
-                StoreMode::Prepend => range.start += store.new.value.len(),
-                StoreMode::Set | StoreMode::Add | StoreMode::Replace => {}
-            }
-        }
+        let range = if is_changed { range_of_old_value(request, outcome, len) } else { 0..len };
 
         let is_short = len - range.len() <= ADDED_BYTES_MAX;
         // Replicas add bytes at one end only.
@@ -97,6 +91,21 @@ fn trim_result(ctx: &Context<'_>, request: &WriteRequest, mutation: &Mutation, o
     if is_touch && found.item.value.is_empty() {
         ctx.tally.count_touch_in_class(request.key.len(), value_len);
     }
+}
+
+/// Returns where the old value lies in a new one of `len` bytes, after the write's appends and prepends.
+#[inline]
+fn range_of_old_value(request: &WriteRequest, outcome: &Outcome, len: usize) -> Range<usize> {
+    let mut range = 0..len;
+    for command in outcome.of_each(&request.mutations) {
+        let (Mutation::Store(store), Some(MutationOutcome::Stored { .. })) = command else { continue };
+        match store.mode {
+            StoreMode::Append => range.end -= store.new.value.len(),
+            StoreMode::Prepend => range.start += store.new.value.len(),
+            StoreMode::Set | StoreMode::Add | StoreMode::Replace => {}
+        }
+    }
+    range
 }
 
 /// Returns the replicas that need not hold the value. They are so few that any `copies` acknowledgements include as many

@@ -20,7 +20,7 @@ use memring_cluster::hints::{Hint, Hints};
 use memring_cluster::now::Mono;
 use memring_messages::{Replicate, Reply, Request};
 use memring_protocol::entry::{Body, Entry};
-use memring_protocol::key::{Key, KeyDigest};
+use memring_protocol::key::{Key, KeyDigest, Partition};
 use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use memring_store::StoredEntry;
@@ -239,25 +239,9 @@ impl Replays {
     /// Sends what a replica has missed. `from_disk` is the key's entry, if its value was just read from disk.
     pub(crate) fn replay(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, from_disk: Option<&Entry>) {
         let partition = missed.key.partition();
-        let layout = ctx.topology.layout();
-        let is_replica = |slot| layout.is_some_and(|layout| layout.all_replicas(partition).contains(&slot));
-
-        if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
-            // The target is no longer a replica: it misses nothing.
-            return self.end(ctx, &missed, ReplayEnd::Done);
-        }
-
-        // A read repair would give the entry a later ballot. It could then replace the key's true value in a recovery,
-        // which hashes each key again.
-        if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {
-            ctx.shared.telemetry.note_invalid_input("a peer has sent an entry with the token of another key");
-            return self.end(ctx, &missed, ReplayEnd::Done);
-        }
-
-        let is_mine = ctx.topology.me().is_some_and(is_replica);
-        if is_mine && !ctx.shared.counts_in_quorum(ctx.topology, partition) {
-            // The local copy is incomplete, or the others may have continued without it. So the hint waits.
-            return self.end(ctx, &missed, ReplayEnd::Retry);
+        let is_mine = ctx.topology.me().is_some_and(|me| is_replica(ctx, partition, me));
+        if let Some(end) = end_before_sending(ctx, &missed, is_mine) {
+            return self.end(ctx, &missed, end);
         }
 
         let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, AS_PEEK) {
@@ -438,6 +422,30 @@ impl Replays {
             ReplayEnd::Retry => {}
         }
     }
+}
+
+/// Returns how a replay ends that must not be sent now. `is_mine` says whether this node is a replica of its key.
+fn end_before_sending(ctx: &Context<'_>, missed: &MissedWrite, is_mine: bool) -> Option<ReplayEnd> {
+    let partition = missed.key.partition();
+    if missed.kind == ReplayKind::Hint && !is_replica(ctx, partition, missed.target) {
+        // The target is no longer a replica: it misses nothing.
+        return Some(ReplayEnd::Done);
+    }
+
+    // A read repair would give the entry a later ballot. It could then replace the key's true value in a recovery,
+    // which hashes each key again.
+    if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {
+        ctx.shared.telemetry.note_invalid_input("a peer has sent an entry with the token of another key");
+        return Some(ReplayEnd::Done);
+    }
+
+    // The local copy is incomplete, or the others may have continued without it. So the hint waits.
+    (is_mine && !ctx.shared.counts_in_quorum(ctx.topology, partition)).then_some(ReplayEnd::Retry)
+}
+
+/// Whether a node holds the partition, now or after the move under way.
+fn is_replica(ctx: &Context<'_>, partition: Partition, slot: Slot) -> bool {
+    ctx.topology.layout().is_some_and(|layout| layout.all_replicas(partition).contains(&slot))
 }
 
 /// Returns a tombstone that removes anything older than `version`, for an entry that was evicted, expired, flushed or
