@@ -30,7 +30,7 @@ pub const HANDOFFS_MAX: usize = 1024;
 
 /// The most sockets that a worker accepts in one iteration, so that a storm of new connections does not starve the old
 /// ones.
-const HANDOFF_BATCH_MAX: usize = 64;
+const ITERATION_HANDOFFS_MAX: usize = 64;
 
 /// How long clients' requests in flight may take to finish when the node stops.
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
@@ -152,9 +152,9 @@ impl WorkerThread {
         }
     }
 
-    /// Accepts a batch of queued sockets, and leaves the rest for the next iterations.
+    /// Accepts some of the queued sockets, and leaves the rest for the next iterations.
     fn accept_handoffs(&mut self, thread: &Rc<WorkerLoop>) {
-        for _ in 0..HANDOFF_BATCH_MAX {
+        for _ in 0..ITERATION_HANDOFFS_MAX {
             let Ok(handoff) = self.handoffs.try_recv() else { return };
             accept_handoff(thread, handoff);
         }

@@ -130,7 +130,7 @@ impl Admission {
             waiter.is_admitted.set(true);
             Some(Rc::clone(&waiter.waker))
         };
-        thread.run_batch(std::iter::from_fn(next));
+        thread.run_together(std::iter::from_fn(next));
         self.traffic.admission.set_waiting(self.waiting.get());
 
         let window = self.window.borrow();

@@ -19,7 +19,7 @@ use memring_store::spare_memory::size_for_node;
 use super::admission::Admission;
 use super::handoff::WorkerHandle;
 use super::input::SPARE_INPUT_BYTES_MAX;
-use super::prefetch::PrefetchBatch;
+use super::prefetch::PrefetchQueue;
 use super::read_buffer::ReadBuffer;
 use super::replies::Replies;
 use super::reply_pools::ReplyPools;
@@ -88,7 +88,7 @@ pub(crate) struct Clients {
     pub(super) limits: TextLimits,
     pub(super) get_limit: GetLimit,
     /// The keys that clients have requested in this loop iteration.
-    pub(super) prefetch: PrefetchBatch,
+    pub(super) prefetch: PrefetchQueue,
     pub(super) input_pool: BufferPool<ReadBuffer>,
     pub(super) reply_pools: Rc<ReplyPools>,
     pub(super) traffic: Arc<Traffic>,
@@ -124,7 +124,7 @@ impl Clients {
             admission: Admission::new(RequestWindow::new(settings), Arc::clone(&traffic)),
             limits: TextLimits { item_bytes_max, get_line_bytes_max: GET_LINE_BYTES_MAX },
             get_limit: GetLimit::new(item_bytes_max),
-            prefetch: PrefetchBatch::default(),
+            prefetch: PrefetchQueue::default(),
             input_pool: BufferPool::new(SPARE_INPUT_BYTES_MAX),
             reply_pools: Rc::default(),
             traffic,

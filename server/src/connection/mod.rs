@@ -90,7 +90,7 @@ const SLICE_OUTPUT_BYTES: usize = 256 * 1024;
 const SLICE_READS_MAX: usize = 16;
 
 /// With so many requests in flight, more would save little of the cost of each.
-const BATCH_REQUESTS: usize = 32;
+const ENOUGH_REQUESTS: usize = 32;
 
 /// The reactor's task for one client. The input is separate so that a command can borrow it while the connection is
 /// mutated.
@@ -406,13 +406,13 @@ impl Connection {
     #[inline(never)]
     fn advance_values(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
         for _ in 0..SLICE_READS_MAX {
-            let is_batch_small = match self.mailbox.replies.borrow().in_flight() {
+            let wants_more = match self.mailbox.replies.borrow().in_flight() {
                 0 => self.bytes_needed > PARTIAL_BYTES_MAX && input.lacks_data(self.bytes_needed),
-                requests => requests < BATCH_REQUESTS,
+                requests => requests < ENOUGH_REQUESTS,
             };
             let can_read = stall == Stall::Input && self.socket.is_readable() && !self.closing.has_begun();
             // A large data block fills a time slice by itself.
-            if !is_batch_small || !can_read || input.has_block() || !self.thread.handler.admission.may_read_more() {
+            if !wants_more || !can_read || input.has_block() || !self.thread.handler.admission.may_read_more() {
                 break;
             }
 

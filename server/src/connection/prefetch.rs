@@ -9,16 +9,16 @@ use memring_protocol::key::{KeyRef, Token};
 use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
-/// The index of a key in the [`PrefetchBatch`] of the current loop iteration.
+/// The index of a key in the [`PrefetchQueue`] of the current loop iteration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct PrefetchIndex(usize);
 
 /// The keys that a worker's clients have requested in one loop iteration.
 #[derive(Debug, Default)]
-pub(super) struct PrefetchBatch(RefCell<BatchKeys>);
+pub(super) struct PrefetchQueue(RefCell<QueuedKeys>);
 
 #[derive(Debug, Default)]
-struct BatchKeys {
+struct QueuedKeys {
     bytes: Vec<u8>,
     /// The offset in `bytes` at which each key ends.
     ends: Vec<usize>,
@@ -26,7 +26,7 @@ struct BatchKeys {
     tokens: Vec<Token>,
 }
 
-impl PrefetchBatch {
+impl PrefetchQueue {
     /// Adds the key of a client that will be answered in this loop iteration.
     pub(super) fn add(&self, key: &[u8]) -> PrefetchIndex {
         let mut keys = self.0.borrow_mut();
@@ -49,7 +49,7 @@ impl PrefetchBatch {
         PrefetchIndex(index): PrefetchIndex,
         prefetch: impl FnOnce(&[KeyRef<'_>]),
     ) -> Option<Token> {
-        let BatchKeys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
+        let QueuedKeys { bytes, ends, tokens } = &mut *self.0.borrow_mut();
         if index >= tokens.len() {
             let start = |index: usize| if index == 0 { 0 } else { ends[index - 1] };
             let next =
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn keys_are_looked_for_a_group_at_a_time_and_have_their_own_tokens() {
-        let (ahead, mut looks) = (PrefetchBatch::default(), Vec::new());
+        let (ahead, mut looks) = (PrefetchQueue::default(), Vec::new());
         for round in 0..2 {
             let keys: Vec<String> = (0..PREFETCH_KEYS_MAX + 5).map(|number| format!("{round}-{number}")).collect();
             let indexes: Vec<PrefetchIndex> = keys.iter().map(|key| ahead.add(key.as_bytes())).collect();

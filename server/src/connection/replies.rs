@@ -58,7 +58,7 @@ pub(super) struct Replies {
     output_limit: usize,
     /// A part of a long get has failed. Its error is the entire reply, and the later parts are dropped.
     drops_parts: bool,
-    /// Whether replies may be written directly into the output: no batch is being dropped, and no key prefix is
+    /// Whether replies may be written directly into the output: no parts are being dropped, and no key prefix is
     /// stripped.
     is_direct: bool,
     filter: Option<Box<ReplyFilter>>,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use memring_cluster::now::Mono;
 use parking_lot::Mutex;
 
-/// How often a worker reports its load. A shorter period would mistake one batch of requests for a busy worker.
+/// How often a worker reports its load. A shorter period would mistake one burst of requests for a busy worker.
 pub(crate) const LOAD_PERIOD: Duration = Duration::from_millis(10);
 
 /// The share of a core at which a worker is busy. Above it, the wait behind other requests grows quickly.

@@ -30,7 +30,7 @@ pub type ControlLoop = EventLoop<Control, ControlEffects>;
 const PACKET_BYTES_MAX: usize = 64 * 1024;
 
 /// The most packets in one step of the control thread, which then takes a few milliseconds in a large ring.
-const BATCH_PACKETS_MAX: usize = 64;
+const STEP_PACKETS_MAX: usize = 64;
 
 /// How often the wall clock is read, and so how soon a correction takes effect.
 const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
@@ -150,8 +150,8 @@ async fn receive_packets(thread: Rc<ControlLoop>) {
     let udp = Rc::clone(&thread.handler.udp);
     let mut buffer = vec![0; PACKET_BYTES_MAX];
     loop {
-        let batch = receive_batch(&udp, &mut buffer).await;
-        let packets: Vec<_> = batch.iter().map(|(from, packet)| (*from, &packet[..])).collect();
+        let queued = receive_queued(&udp, &mut buffer).await;
+        let packets: Vec<_> = queued.iter().map(|(from, packet)| (*from, &packet[..])).collect();
 
         steps::begin(Work::Gossip);
         thread.call(|control, now, fx| control.on_packets(now, &packets, fx));
@@ -163,23 +163,23 @@ async fn receive_packets(thread: Rc<ControlLoop>) {
 }
 
 /// Waits for a packet, and returns it with those that have queued up behind it.
-async fn receive_batch(udp: &SecureGossipSocket, buffer: &mut [u8]) -> Vec<(SocketAddr, Vec<u8>)> {
-    let mut batch = Vec::new();
+async fn receive_queued(udp: &SecureGossipSocket, buffer: &mut [u8]) -> Vec<(SocketAddr, Vec<u8>)> {
+    let mut queued = Vec::new();
 
-    while batch.len() < BATCH_PACKETS_MAX {
+    while queued.len() < STEP_PACKETS_MAX {
         let received = tokio::select! {
             biased;
             received = udp.recv_from(buffer) => received,
-            () = std::future::ready(()), if !batch.is_empty() => break,
+            () = std::future::ready(()), if !queued.is_empty() => break,
         };
 
         match received {
-            Ok((length, from)) => batch.push((from, buffer[..length].to_vec())),
+            Ok((length, from)) => queued.push((from, buffer[..length].to_vec())),
             // This is how a closed port answers. It only means that a packet was lost.
             Err(error) => tracing::debug!(%error, "cannot receive a packet"),
         }
     }
-    batch
+    queued
 }
 
 /// Passes readings of the wall clock to the engine for ever. It polls because the kernel does not report every

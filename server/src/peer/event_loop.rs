@@ -380,9 +380,9 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
     }
 
     /// Runs these connections now, and sends their requests to peers together.
-    pub(crate) fn run_batch(self: &Rc<Self>, connections: impl Iterator<Item = Rc<LocalWaker>>) {
+    pub(crate) fn run_together(self: &Rc<Self>, connections: impl Iterator<Item = Rc<LocalWaker>>) {
         self.reactor.read_clock();
-        self.reactor.run_batch(connections);
+        self.reactor.run_together(connections);
         self.release_queries(self.reactor.now());
     }
 

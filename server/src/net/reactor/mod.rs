@@ -47,10 +47,10 @@ use crate::runtime::steps::{self, Work};
 /// The most epoll events that one iteration handles before it checks the deadlines.
 const EVENTS_MAX: usize = 256;
 
-/// The most deferred tasks in one batch. Each holds its read buffer until it runs.
+/// The most deferred tasks that run together. Each holds its read buffer until it runs.
 const DEFERRED_MAX: usize = 32;
 
-/// With at least this many ready sockets, it pays to defer tasks and batch their work.
+/// With at least this many ready sockets, it pays to defer tasks and combine their work.
 const BUSY_SOCKETS_MIN: usize = 4;
 
 /// With at least this many ready sockets and woken tasks in an iteration, senders wait for the next one.
@@ -78,7 +78,7 @@ pub(crate) enum Schedule {
     Wait(Option<Mono>),
     /// After the other ready tasks have run.
     Yield,
-    /// Later in this iteration, in a batch with the other deferred tasks.
+    /// Later in this iteration, together with the other deferred tasks.
     Defer,
     /// When the other tasks have added to what it is about to send.
     Send,
@@ -228,8 +228,8 @@ impl Reactor {
     }
 
     /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready. If it
-    /// [is busy](Reactor::is_busy), it calls `end_batch` before it runs the tasks that the others have woken.
-    pub(crate) fn run_once(&self, until: Mono, end_batch: impl FnOnce()) -> io::Result<()> {
+    /// [is busy](Reactor::is_busy), it calls `after_ready_tasks` before it runs the tasks that the others have woken.
+    pub(crate) fn run_once(&self, until: Mono, after_ready_tasks: impl FnOnce()) -> io::Result<()> {
         let wait = if self.run_queue.is_empty() {
             until.min(self.tasks.borrow().next_deadline()).since(self.now.get().mono)
         } else {
@@ -241,7 +241,7 @@ impl Reactor {
         };
         if self.is_busy.replace(false) {
             self.run_deferred();
-            end_batch();
+            after_ready_tasks();
         }
         while let Some(index) = self.next_due() {
             self.run(index, Readiness::NOTHING);
@@ -295,7 +295,7 @@ impl Reactor {
     }
 
     /// Runs these tasks between two iterations. Meanwhile the reactor [is busy](Reactor::is_busy).
-    pub(crate) fn run_batch(&self, tasks: impl Iterator<Item = Rc<LocalWaker>>) {
+    pub(crate) fn run_together(&self, tasks: impl Iterator<Item = Rc<LocalWaker>>) {
         self.is_busy.set(true);
         for task in tasks {
             self.run(task.index(), Readiness::NOTHING);

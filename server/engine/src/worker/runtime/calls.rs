@@ -32,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Each thread has its own range of ids, so that no answer reaches the wrong thread.
 const THREAD_SHIFT: u32 = 48;
 
-/// A request id is 16 bits of thread number, 28 of slab generation and 20 of slab index. In this order a batch of
+/// A request id is 16 bits of thread number, 28 of slab generation and 20 of slab index. In this order a frame of
 /// acknowledgements encodes an id in two bytes: the differences in generation and in index from the previous id.
 /// Without the index, every reply would need a search.
 const GENERATION_SHIFT: u32 = 20;

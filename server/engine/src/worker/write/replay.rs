@@ -91,7 +91,7 @@ enum QueuePosition {
 pub(crate) struct ReplayWindow {
     /// The bytes of their values.
     bytes: usize,
-    /// The last key that was taken from the queue. The next batch begins after it.
+    /// The last key that was taken from the queue. The next replays begin after it.
     last_key: Option<Key>,
     /// Their keys. A key has only one replay at a time.
     keys: BTreeSet<Key>,
@@ -197,13 +197,13 @@ impl Replays {
         }
 
         let after = self.windows.get(&(kind, target)).and_then(|window| window.last_key.as_ref());
-        let batch = lock_queue(kind, ctx.shared).batch(target, after, capacity);
-        if batch.is_empty() {
+        let next_hints = lock_queue(kind, ctx.shared).batch(target, after, capacity);
+        if next_hints.is_empty() {
             return QueuePosition::AtEnd;
         }
 
         let mut loading_bytes = 0;
-        for Hint { key, version, inherited } in batch {
+        for Hint { key, version, inherited } in next_hints {
             if self.must_wait(kind, target) || loading_bytes > REPLAY_BYTES_IN_FLIGHT {
                 break;
             }
