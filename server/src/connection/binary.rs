@@ -11,9 +11,9 @@ use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opco
 use memring_protocol::text::{Command, ErrorReply, ParseStep, Response};
 
 use super::commands::HandledCommand;
-use super::demand::RequiredAccess;
 use super::input::Input;
 use super::pending::ReplyPart;
+use super::required_access::RequiredAccess;
 use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 

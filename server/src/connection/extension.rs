@@ -6,8 +6,8 @@ use memring_protocol::feed::FeedRequest;
 use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::ErrorReply;
 
-use super::demand::RequiredAccess;
 use super::pending::ReplyPart;
+use super::required_access::RequiredAccess;
 use super::{Connection, Stall};
 
 impl Connection {

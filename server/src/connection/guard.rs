@@ -12,8 +12,8 @@ use memring_config::{Rights, Role};
 use memring_protocol::text::{Access, AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;
-use super::demand::RequiredAccess;
 use super::reply_filter::Payers;
+use super::required_access::RequiredAccess;
 use crate::limits::rates::AppliedLimit;
 use crate::limits::token_bucket::Priority;
 use crate::net::listener::KeyPrefix;

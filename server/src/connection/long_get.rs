@@ -59,12 +59,12 @@ impl Connection {
     }
 
     /// Runs a long get for one time slice. The peer requests of its parts are sent together.
-    pub(super) fn advance_long_gets(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
+    pub(super) fn advance_long_get(&mut self, now: Now, mut long_get: Box<LongGet>) -> Option<Stall> {
         self.thread.hold_queries();
         let mut keys = 0;
         let stalled = loop {
-            match self.advance_long_get(now, &mut long_get) {
-                Ok(ReplyPart::Some) => keys += long_get.part_keys(),
+            match self.start_next_part(now, &mut long_get) {
+                Ok(ReplyPart::Continued) => keys += long_get.part_keys(),
                 Ok(_) => break None,
                 Err(stall) => break Some(stall),
             }
@@ -82,8 +82,8 @@ impl Connection {
         stalled
     }
 
-    /// Starts the next part of a long get, and returns whether more follow.
-    fn advance_long_get(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
+    /// Starts the next part of a long get, and returns which part that is.
+    fn start_next_part(&mut self, now: Now, long_get: &mut LongGet) -> Result<ReplyPart, Stall> {
         let clients = &self.thread.handler;
         loop {
             let (next, mut prefixed) = (long_get.next_part(), Vec::new());
@@ -93,7 +93,7 @@ impl Connection {
                 return Ok(ReplyPart::Last);
             };
 
-            let part = if next.is_last() { ReplyPart::Last } else { ReplyPart::Some };
+            let part = if next.is_last() { ReplyPart::Last } else { ReplyPart::Continued };
             let outcome = self.submit(now, part, &long_get.request(clients.get_limit, &command))?;
 
             long_get.on_submitted(clients.get_limit, &next, outcome);

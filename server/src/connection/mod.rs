@@ -19,7 +19,6 @@ mod binary;
 mod clients;
 mod closing;
 mod commands;
-mod demand;
 mod dump;
 mod extension;
 mod fast_path;
@@ -38,6 +37,7 @@ mod read_buffer;
 mod replies;
 mod reply_filter;
 mod reply_pools;
+mod required_access;
 mod server_commands;
 mod submit;
 mod timeouts;
@@ -461,7 +461,7 @@ impl Connection {
                 return Stall::Output;
             }
             let stalled = match self.long_get.take() {
-                Some(long_get) => self.advance_long_gets(now, long_get),
+                Some(long_get) => self.advance_long_get(now, long_get),
                 None if self.closing.has_begun() => Some(Stall::Input),
                 None => match self.mode {
                     Mode::Commands if self.login.is_complete() => self.advance_commands(now, input),

@@ -19,7 +19,7 @@ pub(super) enum ReplyPart {
     /// The entire command, but a miss is not reported.
     HidesMiss,
     /// Some keys of a long get; more follow.
-    Some,
+    Continued,
     /// The last keys of a long get.
     Last,
 }

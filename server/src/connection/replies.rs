@@ -212,7 +212,7 @@ impl Replies {
         if let Some(filter) = self.filter.as_mut().filter(|_| answered) {
             filter.count(self.output.len() - before);
         }
-        if answered && part == ReplyPart::Some {
+        if answered && part == ReplyPart::Continued {
             self.cut_end();
         }
         answered
@@ -333,7 +333,7 @@ impl Replies {
             return;
         }
         // More parts of this long get follow. They continue a list of values, and are dropped after an error.
-        if part == ReplyPart::Some {
+        if part == ReplyPart::Continued {
             if matches!(response, Response::Values { .. } | Response::Blocks(_)) {
                 self.cut_end();
             } else {
@@ -616,7 +616,11 @@ mod tests {
     #[test]
     fn the_parts_of_a_get_are_one_answer() {
         check(
-            vec![(ReplyPart::Some, values("a")), (ReplyPart::Some, values("b")), (ReplyPart::Last, values("c"))],
+            vec![
+                (ReplyPart::Continued, values("a")),
+                (ReplyPart::Continued, values("b")),
+                (ReplyPart::Last, values("c")),
+            ],
             "VALUE a 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nVALUE c 0 1\r\nv\r\nEND\r\n",
         );
     }
@@ -651,7 +655,7 @@ mod tests {
             let mut replies = replies(0);
             replies.push_immediate(ReplyPart::Whole, &Response::Stored);
             assert!(replies.is_contiguous());
-            replies.push_immediate(ReplyPart::Some, &large_values("a", value.clone()));
+            replies.push_immediate(ReplyPart::Continued, &large_values("a", value.clone()));
             replies.push_immediate(ReplyPart::Last, &values("b"));
             replies.push_immediate(ReplyPart::Whole, &Response::Meta(line.clone(), Some(value.clone())));
             replies.push_immediate(ReplyPart::Whole, &Response::Ok);
@@ -680,7 +684,7 @@ mod tests {
         let hit = || Response::Meta(MetaLine::from_slice(b"VA 1048576 f5 Oabc kkey\r\n"), Some(value.clone()));
         for (part, response, expected) in [
             (ReplyPart::Whole, large_values("a", value.clone()), "END\r\n"),
-            (ReplyPart::Some, large_values("a", value.clone()), ""),
+            (ReplyPart::Continued, large_values("a", value.clone()), ""),
             (ReplyPart::Whole, hit(), "EN Oabc kkey\r\n"),
             (ReplyPart::HidesMiss, hit(), ""),
         ] {
@@ -716,16 +720,16 @@ mod tests {
         let error = || Response::ServerError("no".to_owned());
         check(
             vec![
-                (ReplyPart::Some, values("a")),
-                (ReplyPart::Some, error()),
-                (ReplyPart::Some, values("b")),
+                (ReplyPart::Continued, values("a")),
+                (ReplyPart::Continued, error()),
+                (ReplyPart::Continued, values("b")),
                 (ReplyPart::Last, values("c")),
                 (ReplyPart::Whole, Response::Ok),
             ],
             "VALUE a 0 1\r\nv\r\nSERVER_ERROR no\r\nOK\r\n",
         );
         check(
-            vec![(ReplyPart::Some, error()), (ReplyPart::Last, error()), (ReplyPart::Whole, Response::Ok)],
+            vec![(ReplyPart::Continued, error()), (ReplyPart::Last, error()), (ReplyPart::Whole, Response::Ok)],
             "SERVER_ERROR no\r\nOK\r\n",
         );
     }

@@ -19,8 +19,8 @@ use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
 use smallvec::SmallVec;
 
-use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
+use super::required_access::RequiredAccess;
 use super::{Connection, SLICE_OUTPUT_BYTES, Stall};
 use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 use crate::telemetry::usage::UsageSample;

@@ -45,8 +45,8 @@ impl Connection {
             return Ok(self.end_wait(now.mono));
         }
 
-        let has_input = !self.wants_input || self.socket.is_readable();
-        if !has_input || self.thread.handler.admission.try_admit(&self.thread.reactor) {
+        let has_work = !self.wants_input || self.socket.is_readable();
+        if !has_work || self.thread.handler.admission.try_admit(&self.thread.reactor) {
             return Ok(true);
         }
         self.needs_no_turn(input)

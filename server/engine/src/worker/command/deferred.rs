@@ -71,7 +71,7 @@ pub(super) struct DeferredCommand {
     pub(super) plan: Plan,
     state: State,
     /// When it arrived, if it extends a run of plain sets and deletes.
-    admitted: Option<Mono>,
+    joined_run_at: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -95,8 +95,9 @@ impl DeferredCommands {
         let Deferral { after, extends_run, .. } = deferral;
         assert!(!after.is_empty(), "a deferred command waits for another");
 
-        let admitted = extends_run.then_some(now);
-        let command = DeferredCommand { operation, plan: Plan::Start, state: State::Blocked(after.into()), admitted };
+        let joined_run_at = extends_run.then_some(now);
+        let command =
+            DeferredCommand { operation, plan: Plan::Start, state: State::Blocked(after.into()), joined_run_at };
         self.commands.insert(ticket, Box::new(command));
         for earlier in after {
             self.followers.entry(*earlier).or_default().push(ticket);
@@ -148,7 +149,7 @@ impl DeferredCommands {
         let mut candidates = BTreeSet::from([first]);
 
         while let Some(ticket) = candidates.pop_first() {
-            let DeferredCommand { operation, plan, state, admitted } = &*self.commands[&ticket];
+            let DeferredCommand { operation, plan, state, joined_run_at } = &*self.commands[&ticket];
             if operation.key() != key {
                 continue;
             }
@@ -157,7 +158,7 @@ impl DeferredCommands {
                 State::Blocked(after) => after.iter().all(|earlier| chain.binary_search(earlier).is_ok()),
                 State::Ready | State::Running => true,
             };
-            let would_overtake = self.has_ready() && admitted.is_none();
+            let would_overtake = self.has_ready() && joined_run_at.is_none();
             if !is_next || !matches!(plan, Plan::Start) || !accepts(Candidate { operation, would_overtake }) {
                 break;
             }
@@ -179,10 +180,10 @@ impl DeferredCommands {
     /// Returns the deadline of a group of plain sets and deletes, whose wait counts towards their time limit. They need
     /// few round trips however many they are. Any other group has the usual deadline.
     pub(super) fn deadline_of(&self, now: Mono, group: &[Ticket]) -> Option<Mono> {
-        let admitted = self.commands[&group[0]].admitted?;
-        let is_fixed = group.iter().all(|ticket| self.commands[ticket].admitted.is_some());
+        let joined_run_at = self.commands[&group[0]].joined_run_at?;
+        let is_fixed = group.iter().all(|ticket| self.commands[ticket].joined_run_at.is_some());
 
-        is_fixed.then(|| deadline_after_wait(now, now.since(admitted)))
+        is_fixed.then(|| deadline_after_wait(now, now.since(joined_run_at)))
     }
 
     /// Gives each command of a group that has ended its plan, in order, and makes the first one ready.

@@ -55,8 +55,8 @@ pub(crate) struct ComparedGets {
 #[derive(Debug)]
 enum Clients {
     /// One for each row. Each needs one confirmation.
-    Single(Vec<GetRequest>),
-    Multi {
+    SingleGets(Vec<GetRequest>),
+    MultiGet {
         get: GetRequest,
         /// The hits among the gathered keys, by row. Empty until a gather has ended.
         gathered: Vec<Option<Item>>,
@@ -100,7 +100,7 @@ impl<M> Reads<M> {
             self.reply_buffers.put_back(copies.buffer);
             self.start_key_by_key(ctx, get.ticket, reads, get.with_cas);
         } else {
-            self.compare(ctx, copies, Clients::Multi { get, gathered: Vec::new() }, reads);
+            self.compare(ctx, copies, Clients::MultiGet { get, gathered: Vec::new() }, reads);
         }
         true
     }
@@ -135,7 +135,7 @@ impl<M> Reads<M> {
                 if copies.buffer.len() >= SHARED_BUFFER_BYTES_MAX {
                     let full = copies.split(self.reply_buffers.take());
                     let served = gets.split_off(..full.rows.len()).expect("each row has a get");
-                    self.compare(ctx, full, Clients::Single(served.to_vec()), KeyReads::new());
+                    self.compare(ctx, full, Clients::SingleGets(served.to_vec()), KeyReads::new());
                 }
 
                 let confirmation = confirmation.filter(|confirmation| confirmation.others == 1);
@@ -146,7 +146,7 @@ impl<M> Reads<M> {
             }
         }
 
-        self.compare(ctx, copies, Clients::Single(gets.to_vec()), KeyReads::new());
+        self.compare(ctx, copies, Clients::SingleGets(gets.to_vec()), KeyReads::new());
     }
 
     /// Sends the requests. `reads` are those of a multi-get's rows that are gathered from the start.
@@ -159,7 +159,7 @@ impl<M> Reads<M> {
         let gathered = (0..).zip(&rows).filter(|(_, row)| row.is_gathered());
         let gathered_rows = gathered.map(|(index, _)| index).take(reads.len()).collect();
 
-        let is_hedged = matches!(clients, Clients::Single(_));
+        let is_hedged = matches!(clients, Clients::SingleGets(_));
         let readers = if is_hedged { Readers::Several } else { Readers::One };
         let buffer = self.reply_buffers.freeze(buffer, readers);
         let sent_at = ctx.mono();
@@ -197,7 +197,7 @@ impl<M> Reads<M> {
     pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
         let Some(PendingRequest { replica, rows }) = gets.requests[index as usize].take() else { return };
-        if matches!(gets.clients, Clients::Single(_)) {
+        if matches!(gets.clients, Clients::SingleGets(_)) {
             self.hedging.on_ended(ctx.mono().since(gets.sent_at));
         }
 
@@ -227,7 +227,9 @@ impl<M> Reads<M> {
         error: Option<Response>,
     ) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
-        let Clients::Multi { get, gathered } = &mut gets.clients else { unreachable!("single gets start again alone") };
+        let Clients::MultiGet { get, gathered } = &mut gets.clients else {
+            unreachable!("single gets start again alone")
+        };
         if let Some(error) = error {
             ctx.effects.push(Effect::Respond(get.ticket, error));
             return self.comparisons.discard(id, ctx);
@@ -247,7 +249,7 @@ impl<M> Reads<M> {
         let now = ctx.mono();
         let waited = now.since(gets.sent_at);
         let hedged_until = gets.sent_at.after(2 * HEDGE_AFTER_MAX);
-        let is_hedged = matches!(gets.clients, Clients::Single(_)) && now < hedged_until;
+        let is_hedged = matches!(gets.clients, Clients::SingleGets(_)) && now < hedged_until;
 
         let replicas = gets.requests.iter().map(|request| Some(request.as_ref()?.replica));
         for (index, replica) in (0..).zip(replicas.collect::<Vec<_>>()) {
@@ -270,15 +272,15 @@ impl<M> Reads<M> {
         let request = gets.requests.get(index as usize).and_then(Option::as_ref);
         let rows = request.iter().flat_map(|request| &request.rows);
         match &gets.clients {
-            Clients::Single(all) => rows.map(|row| all[usize::from(*row)].ticket).collect(),
-            Clients::Multi { get, .. } => vec![get.ticket],
+            Clients::SingleGets(all) => rows.map(|row| all[usize::from(*row)].ticket).collect(),
+            Clients::MultiGet { get, .. } => vec![get.ticket],
         }
     }
 
     pub(crate) fn client_of_multi_get(&self, id: OpId) -> Option<Ticket> {
         match &self.comparisons.get(id)?.clients {
-            Clients::Single(_) => None,
-            Clients::Multi { get, .. } => Some(get.ticket),
+            Clients::SingleGets(_) => None,
+            Clients::MultiGet { get, .. } => Some(get.ticket),
         }
     }
 
@@ -312,7 +314,7 @@ impl<M> Reads<M> {
             });
         }
 
-        let Clients::Single(all) = &gets.clients else { return self.gather_for_multi_get(ctx, id, rows, reads) };
+        let Clients::SingleGets(all) = &gets.clients else { return self.gather_for_multi_get(ctx, id, rows, reads) };
         let restarted: Vec<GetRequest> = rows.iter().map(|row| all[usize::from(*row)]).collect();
         for (get, read) in restarted.into_iter().zip(reads) {
             self.start_alone(ctx, get, read);
@@ -350,7 +352,7 @@ impl<M> Reads<M> {
 impl ComparedGets {
     /// Answers the single gets of these rows, except those that are gathered.
     fn answer_single_gets(&self, ctx: &mut Context<'_>, rows: &[u16]) {
-        let Clients::Single(gets) = &self.clients else { return };
+        let Clients::SingleGets(gets) = &self.clients else { return };
 
         for index in rows.iter().copied().map(usize::from) {
             let row = &self.rows[index];
@@ -371,7 +373,7 @@ impl ComparedGets {
     }
 
     fn answer_multi_get(&mut self, ctx: &mut Context<'_>) {
-        let Self { clients: Clients::Multi { get, gathered }, keys, buffer, rows, .. } = self else { return };
+        let Self { clients: Clients::MultiGet { get, gathered }, keys, buffer, rows, .. } = self else { return };
 
         let mut hits = 0;
         for (index, row) in rows.iter().enumerate() {

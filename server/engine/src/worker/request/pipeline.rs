@@ -48,7 +48,7 @@ struct PipelineSlot<T, R> {
     reply: Option<R>,
     reply_bytes: usize,
     /// Whether it was queued, and extends no run.
-    is_deferred: bool,
+    is_queued_outside_run: bool,
     /// Whether it is among the predecessors of such a command.
     is_awaited: bool,
 }
@@ -82,7 +82,7 @@ pub struct Pipeline<T, R> {
     keys_in_flight: usize,
     /// The requests in flight that may change their keys.
     writers: usize,
-    /// The requests in flight that are awaited. While there are none, no request is deferred any more.
+    /// The requests in flight that are awaited. While there are none, no request is queued outside a run any more.
     awaited: usize,
     waiting_bytes: usize,
 }
@@ -182,7 +182,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         let starts_in_turn = removes_item(command);
         let mut of_same_key = 0;
         let mut since_last_write = Vec::new();
-        let mut all = Vec::new();
+        let mut sequences = Vec::new();
         let mut extends_run = footprint.is_overwrite();
 
         for (sequence, slot) in (self.next_reply()..).zip(&self.slots) {
@@ -197,19 +197,19 @@ impl<T: Copy, R> Pipeline<T, R> {
                 }
                 since_last_write.push(sequence);
             } else if holds_back {
-                all.push(sequence);
+                sequences.push(sequence);
             }
 
             if conflicts || holds_back {
-                extends_run &= !holds_back && !slot.is_deferred && earlier.is_overwrite();
+                extends_run &= !holds_back && !slot.is_queued_outside_run && earlier.is_overwrite();
             }
         }
 
-        all.append(&mut since_last_write);
-        all.sort_unstable();
+        sequences.append(&mut since_last_write);
+        sequences.sort_unstable();
 
         let may_queue = of_same_key > 0 && (extends_run || of_same_key <= KEY_PREDECESSORS_MAX);
-        may_queue.then_some(Predecessors { sequences: all, extends_run })
+        may_queue.then_some(Predecessors { sequences, extends_run })
     }
 
     /// Whether this request is in flight.
@@ -241,7 +241,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         if predecessors.extends_run {
             return;
         }
-        self.slots.back_mut().expect("it has been added").is_deferred = true;
+        self.slots.back_mut().expect("it has been added").is_queued_outside_run = true;
 
         let first = self.next_reply();
         for sequence in &predecessors.sequences {
@@ -291,7 +291,7 @@ impl<T: Copy, R> Pipeline<T, R> {
             return false;
         }
 
-        // Only the same command has started behind a quiet write, so the newest stands for all unless some are deferred.
+        // Only the same command has started behind a quiet write, so the newest stands for all unless some are awaited.
         let mut in_flight = self.slots.iter().rev().filter_map(|slot| slot.footprint.as_ref());
         let holds_back = |earlier| is_other_quiet_write(earlier, footprint);
         if self.awaited == 0 { in_flight.next().is_some_and(holds_back) } else { in_flight.any(holds_back) }
@@ -306,7 +306,7 @@ impl<T: Copy, R> Pipeline<T, R> {
             footprint,
             reply,
             reply_bytes,
-            is_deferred: false,
+            is_queued_outside_run: false,
             is_awaited: false,
         });
         sequence

@@ -28,7 +28,7 @@ impl Leader {
     pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
         let Some(write) = self.writes.get_mut(id) else { return };
         if let Some(partial) = touch(ctx, write, term) {
-            return self.replicate_partial(ctx, id, partial);
+            return self.replicate_touch(ctx, id, partial);
         }
 
         let wake_at = if ctx.load(&write.request.key, Waiter::LeaderWrite(id)) {
@@ -90,16 +90,16 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<PartialEn
     let shared = ctx.shared;
     let now = ctx.cluster_time();
 
-    let (from, value_len) = shared.store.disk_values().version_on_disk(now, &request.key)?;
+    let (base, value_len) = shared.store.disk_values().version_on_disk(now, &request.key)?;
     let found_elsewhere = write.lookup.as_deref().and_then(|lookup| lookup.replies.newest());
-    if found_elsewhere.is_some_and(|found| found.version > from) {
+    if found_elsewhere.is_some_and(|found| found.version > base) {
         return None;
     }
 
-    let lineage = Lineage { write: request.id, parent: Parent::Exactly(from.stamp) };
-    let to = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, from.stamp, Some(lineage)) };
+    let lineage = Lineage { write: request.id, parent: Parent::Exactly(base.stamp) };
+    let version = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, base.stamp, Some(lineage)) };
     shared.roles.begin_change(&request.key);
-    if shared.store.disk_values().touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
+    if shared.store.disk_values().touch(now, &request.key, base, version, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(&request.key);
         return None;
     }
@@ -107,5 +107,5 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<PartialEn
     ctx.tally.count_ordered(request.key.len(), mutation, Some(value_len), &MutationOutcome::Touched);
 
     let (epoch, key) = (ctx.topology.epoch(), request.key.clone());
-    Some(PartialEntry { epoch, key, base: from, version: to, expiry, lineage: Some(lineage) })
+    Some(PartialEntry { epoch, key, base, version, expiry, lineage: Some(lineage) })
 }

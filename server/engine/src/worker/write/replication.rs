@@ -53,7 +53,7 @@ enum Payload {
     /// The key's new entry.
     Changed(ChangedEntry),
     /// The key's new entry without its value, which is on disk.
-    Partial(Box<PartialEntry>),
+    TouchOnDisk(Box<PartialEntry>),
     /// The write changed nothing. The replicas acknowledge the term, and restore their copies if there is an entry.
     Unchanged(Option<UnchangedEntry>),
 }
@@ -98,7 +98,7 @@ impl Replication {
     /// The version that the other replicas must hold.
     pub(super) fn version(&self) -> Option<Version> {
         match &self.payload {
-            Payload::Partial(partial) => Some(partial.version),
+            Payload::TouchOnDisk(partial) => Some(partial.version),
             _ => self.entry().map(|entry| entry.version),
         }
     }
@@ -109,7 +109,7 @@ impl Replication {
             Payload::Changed(ChangedEntry { entry, .. }) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => {
                 Some(entry)
             }
-            Payload::Partial(_) | Payload::Unchanged(None) => None,
+            Payload::TouchOnDisk(_) | Payload::Unchanged(None) => None,
         }
     }
 
@@ -124,7 +124,7 @@ impl Replication {
         match &self.payload {
             Payload::Changed(changed) => changed.base,
             Payload::Unchanged(Some(unchanged)) => Some(unchanged.base),
-            Payload::Partial(_) | Payload::Unchanged(None) => None,
+            Payload::TouchOnDisk(_) | Payload::Unchanged(None) => None,
         }
     }
 
@@ -223,7 +223,7 @@ impl Replication {
     #[cold]
     fn keep_lineage(&self, ctx: &Context<'_>, key: &Key) {
         let lineage = match &self.payload {
-            Payload::Partial(partial) => partial.lineage,
+            Payload::TouchOnDisk(partial) => partial.lineage,
             _ => self.lineage(),
         };
 
@@ -331,12 +331,12 @@ impl Leader {
     }
 
     /// Sends a touch without its value, which is on disk.
-    pub(super) fn replicate_partial(&mut self, ctx: &mut Context<'_>, id: OpId, partial: PartialEntry) {
+    pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, partial: PartialEntry) {
         debug_assert!(partial.version.stamp > partial.base.stamp, "a touch gets a later stamp");
 
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let fence = Some(partial.version.ballot);
-        let payload = Payload::Partial(Box::new(partial));
+        let payload = Payload::TouchOnDisk(Box::new(partial));
         let outcome = Outcome::One(MutationOutcome::Touched);
         let replication = Replication::new(quorum, fence, outcome, payload);
         self.send_replication(ctx, id, replication);
@@ -372,7 +372,7 @@ impl Leader {
 
         let mut replicas = replication.quorum.replicas();
         let may_omit_value = replication.base().is_some() || ctx.shared.keepers.has_spares();
-        let partial = if let Payload::Partial(partial) = &replication.payload { Some(partial.clone()) } else { None };
+        let touch = if let Payload::TouchOnDisk(partial) = &replication.payload { Some(partial.clone()) } else { None };
         let mut replicate = replication.build_replicate(ctx, &write.request);
         if ctx.shared.feed.is_on() {
             replication.log_in_feed(ctx, &write.request, &mut replicate);
@@ -387,24 +387,18 @@ impl Leader {
             // The timer sends the write with the new ring.
             return;
         }
-        if let Some(partial) = partial {
-            return self.send_partial_only(ctx, id, &replicas, partial);
+        if let Some(partial) = touch {
+            return self.send_touch(ctx, id, &replicas, partial);
         }
         if may_omit_value {
-            self.send_partial(ctx, id, &mut replicas, &replicate);
+            self.send_partial_entries(ctx, id, &mut replicas, &replicate);
         }
         self.send_replicate(ctx, id, &replicas, stored_by, replicate);
     }
 
     /// Sends all other replicas a partial entry for which this node has no complete one.
     #[cold]
-    fn send_partial_only(
-        &mut self,
-        ctx: &mut Context<'_>,
-        id: OpId,
-        replicas: &[Slot],
-        mut partial: Box<PartialEntry>,
-    ) {
+    fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot], mut partial: Box<PartialEntry>) {
         partial.epoch = ctx.topology.epoch();
 
         for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
@@ -421,7 +415,7 @@ impl Leader {
 
     /// Sends partial entries to those of `replicas` that probably need no more, and removes them from that list.
     #[inline(never)]
-    fn send_partial(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &mut Slots, replicate: &Replicate) {
+    fn send_partial_entries(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &mut Slots, replicate: &Replicate) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let Some(entry) = &replicate.entry else { return };
@@ -478,7 +472,7 @@ impl Leader {
         let WritePhase::Replicate(replication) = &write.phase else { return };
 
         ctx.counters.partial_entries_refused.increment();
-        if matches!(replication.payload, Payload::Partial(_)) {
+        if matches!(replication.payload, Payload::TouchOnDisk(_)) {
             return self.load_and_send(ctx, id, to);
         }
 
