@@ -11,10 +11,12 @@ use memring_protocol::message::COPIES_ALL;
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
+use crate::bit_set::BitSet;
+
 /// A few member numbers: usually the three replicas of a partition.
 pub type Slots = SmallVec<[Slot; 4]>;
 
-/// The most replicas of a partition: as many as the masks below hold, and far more than anybody uses.
+/// The most replicas of a partition: as many as a `BitSet` holds, and far more than anybody uses.
 pub const REPLICAS_MAX: usize = 64;
 
 /// Whether a quorum is reached.
@@ -32,33 +34,39 @@ pub enum QuorumState {
 struct ReplicaSet {
     replicas: Slots,
     needed: usize,
-    /// Bit masks of the votes, by index in `replicas`.
-    yes: u64,
-    no: u64,
+    /// The votes, by index in `replicas`.
+    yes: BitSet,
+    no: BitSet,
     /// The replicas that voted yes, whether or not the vote counts.
-    held: u64,
+    held: BitSet,
 }
 
 impl ReplicaSet {
     fn new(replicas: &[Slot], needed: usize) -> Self {
         assert!(replicas.len() <= REPLICAS_MAX, "a preference list of {} replicas", replicas.len());
-        Self { replicas: Slots::from_slice(replicas), needed, yes: 0, no: 0, held: 0 }
+        let nobody = BitSet::EMPTY;
+        Self { replicas: Slots::from_slice(replicas), needed, yes: nobody, no: nobody, held: nobody }
     }
 
-    /// The replica's bit in the masks, or 0 if it is not in this set, so that its vote changes nothing.
-    fn bit(&self, slot: Slot) -> u64 {
-        self.replicas.iter().position(|replica| *replica == slot).map_or(0, |index| 1 << index)
+    /// The set with only this replica. It is empty for any other node, whose vote thus changes nothing.
+    fn only(&self, slot: Slot) -> BitSet {
+        self.replicas.iter().position(|replica| *replica == slot).map_or(BitSet::EMPTY, BitSet::of)
+    }
+
+    #[inline]
+    fn are_all_in(&self, voters: BitSet) -> bool {
+        voters.first_missing() == self.replicas.len()
     }
 
     fn state(&self) -> QuorumState {
-        debug_assert!(self.yes & !self.held == 0, "only a replica that holds the write counts");
+        debug_assert!(self.yes.is_subset(self.held), "only a replica that holds the write counts");
 
-        if self.yes.count_ones() as usize >= self.needed {
+        if self.yes.count() as usize >= self.needed {
             return QuorumState::Reached;
         }
 
         // A yes overrides a no of the same replica.
-        let refused = (self.no & !self.yes).count_ones() as usize;
+        let refused = (self.no - self.yes).count() as usize;
         if self.replicas.len() - refused < self.needed { QuorumState::Impossible } else { QuorumState::Pending }
     }
 }
@@ -99,26 +107,26 @@ impl Quorum {
     /// Records a yes vote. If the replica's copy is not `synced` (complete), the vote counts only in the next set: the
     /// replica may have lost a promise or an entry that others have counted in the current one.
     pub fn yes_if_synced(&mut self, slot: Slot, synced: bool) {
-        let bit = self.current.bit(slot);
-        self.current.held |= bit;
+        let voter = self.current.only(slot);
+        self.current.held |= voter;
         if synced {
-            self.current.yes |= bit;
+            self.current.yes |= voter;
         } else {
-            self.current.no |= bit;
+            self.current.no |= voter;
         }
 
         if let Some(next) = &mut self.next {
-            let bit = next.bit(slot);
-            next.yes |= bit;
-            next.held |= bit;
+            let voter = next.only(slot);
+            next.yes |= voter;
+            next.held |= voter;
         }
     }
 
     /// Records that a replica refused or was lost. A later yes still counts.
     pub fn no(&mut self, slot: Slot) {
-        self.current.no |= self.current.bit(slot);
+        self.current.no |= self.current.only(slot);
         if let Some(next) = &mut self.next {
-            next.no |= next.bit(slot);
+            next.no |= next.only(slot);
         }
     }
 
@@ -133,7 +141,7 @@ impl Quorum {
 
     /// How many replicas of the current set count as yes.
     pub fn acknowledged(&self) -> usize {
-        self.current.yes.count_ones() as usize
+        self.current.yes.count() as usize
     }
 
     /// How many replicas the current set needs.
@@ -143,28 +151,29 @@ impl Quorum {
 
     /// Whether this replica voted yes, whether or not the vote counts.
     pub fn is_held_by(&self, slot: Slot) -> bool {
-        self.sets().any(|set| set.held & set.bit(slot) != 0)
+        self.sets().any(|set| set.held.intersects(set.only(slot)))
     }
 
     /// Whether this replica refused, was lost, or did not count.
     pub fn is_refused_by(&self, slot: Slot) -> bool {
-        self.sets().any(|set| set.no & set.bit(slot) != 0)
+        self.sets().any(|set| set.no.intersects(set.only(slot)))
     }
 
     /// The current replicas whose yes does not count, because their copies are incomplete.
     pub fn incomplete(&self) -> Slots {
-        let ReplicaSet { replicas, held, yes, .. } = &self.current;
-        replicas.iter().copied().filter(|slot| held & !yes & self.current.bit(*slot) != 0).collect()
+        let set = &self.current;
+        let uncounted = set.held - set.yes;
+        set.replicas.iter().copied().filter(|slot| uncounted.intersects(set.only(*slot))).collect()
     }
 
     /// Whether every replica voted yes, whether or not the votes count.
     pub fn is_held_by_all(&self) -> bool {
-        self.sets().all(|set| set.held.trailing_ones() as usize == set.replicas.len())
+        self.sets().all(|set| set.are_all_in(set.held))
     }
 
     /// Whether every replica has voted, or was lost.
     pub fn has_all_votes(&self) -> bool {
-        self.sets().all(|set| (set.held | set.no).trailing_ones() as usize == set.replicas.len())
+        self.sets().all(|set| set.are_all_in(set.held | set.no))
     }
 
     fn sets(&self) -> impl Iterator<Item = &ReplicaSet> {

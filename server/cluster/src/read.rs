@@ -24,6 +24,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::quorum::{REPLICAS_MAX, Slots};
+use crate::bit_set::BitSet;
 
 /// How many staying replicas must agree in a read, while a key moves from `current` replicas to `next`.
 ///
@@ -94,7 +95,7 @@ enum Probe {
     Failed,
 }
 
-/// The read of one key at one level. In the bit masks, each replica has the bit of its index among the candidates.
+/// The read of one key at one level. Its sets hold indexes into the candidates.
 #[derive(Clone, Debug)]
 pub struct ReadOp {
     candidates: Slots,
@@ -103,19 +104,18 @@ pub struct ReadOp {
     /// How many answers the read needs.
     needed: u32,
     /// The replicas that were queried and have not replied.
-    waiting: u64,
+    waiting: BitSet,
     /// Those of `waiting` that were queried for the value.
-    waiting_for_value: u64,
+    waiting_for_value: BitSet,
     /// The replicas whose queries have stalled. They are not in `waiting`.
-    stalled: u64,
+    stalled: BitSet,
     /// The replicas that have answered. A refusal is no answer.
-    answered: u64,
+    answered: BitSet,
     /// Those of `answered` that hold an item or a tombstone.
-    holders: u64,
-    /// The number of bits in `answered`.
-    answers: u32,
-    /// The number of bits in `waiting`.
-    pending: u32,
+    holders: BitSet,
+    /// The sizes of `answered` and `waiting`, so that no step has to count them.
+    answered_count: u32,
+    waiting_count: u32,
     /// The first answer's version; `None` if that replica has no entry.
     first_version: Option<Version>,
     /// Whether another answer has another version.
@@ -129,7 +129,7 @@ pub struct ReadOp {
     /// The replica that is queried last, even if it is preferred.
     avoided: Option<Slot>,
     /// While a member moves: the candidates that stay replicas.
-    staying: u64,
+    staying: BitSet,
     /// How many of `staying` must answer.
     staying_needed: u32,
     /// Whether a replica has another placement for the key: it or this node has an old ring config.
@@ -157,13 +157,13 @@ impl ReadOp {
             candidates,
             queried: 0,
             needed: needed.clamp(1, REPLICAS_MAX + 1) as u32,
-            waiting: 0,
-            waiting_for_value: 0,
-            stalled: 0,
-            answered: 0,
-            holders: 0,
-            answers: 0,
-            pending: 0,
+            waiting: BitSet::EMPTY,
+            waiting_for_value: BitSet::EMPTY,
+            stalled: BitSet::EMPTY,
+            answered: BitSet::EMPTY,
+            holders: BitSet::EMPTY,
+            answered_count: 0,
+            waiting_count: 0,
             first_version: None,
             differs: false,
             newest: NewestValue::Unknown,
@@ -172,7 +172,7 @@ impl ReadOp {
             is_retry_withheld: false,
             finished: false,
             avoided: None,
-            staying: 0,
+            staying: BitSet::EMPTY,
             staying_needed: 0,
             is_disputed: false,
             may_have_moved: false,
@@ -196,8 +196,7 @@ impl ReadOp {
     /// Adapts the read to a move in progress. Unless `staying_needed` of `next`, the replicas after the move, are among
     /// those that answer, the read goes to the leader. See [`staying_answers_needed`].
     pub fn during_move(mut self, next: &[Slot], staying_needed: usize) -> Self {
-        let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
-        self.staying = stays.fold(0, |stay, index| stay | 1 << index);
+        self.staying = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index])).collect();
         self.staying_needed = staying_needed as u32;
         self
     }
@@ -206,7 +205,7 @@ impl ReadOp {
     pub fn prefer(&mut self, slot: Slot) {
         let unqueried = &mut self.candidates[self.queried..];
         if self.miss_retry == MissRetry::Never
-            && self.staying == 0
+            && self.staying.is_empty()
             && self.avoided != Some(slot)
             && let Some(index) = unqueried.iter().position(|candidate| *candidate == slot)
         {
@@ -216,9 +215,9 @@ impl ReadOp {
 
     /// Queries this replica last, unless a member moves. Call it before the first step.
     pub fn avoid(&mut self, slot: Slot) {
-        debug_assert_eq!(self.queried, 0, "the bit masks depend on the order of the queried candidates");
+        debug_assert_eq!(self.queried, 0, "the sets depend on the order of the queried candidates");
 
-        if self.staying == 0 {
+        if self.staying.is_empty() {
             self.avoided = Some(slot);
             self.candidates.sort_by_key(|candidate| *candidate == slot);
         }
@@ -226,7 +225,7 @@ impl ReadOp {
 
     /// Asks the second replica for its version at once, if a miss would need it. Call it before the first step.
     pub fn expect_miss(&mut self) {
-        if self.miss_retry == MissRetry::IfMissing && self.candidates.len() > 1 && self.staying == 0 {
+        if self.miss_retry == MissRetry::IfMissing && self.candidates.len() > 1 && self.staying.is_empty() {
             self.probe = Probe::Planned;
         }
     }
@@ -283,22 +282,22 @@ impl ReadOp {
             return None;
         }
 
-        debug_assert_eq!(self.answers, self.answered.count_ones(), "each replica counts once");
-        debug_assert_eq!(self.pending, self.waiting.count_ones(), "each replica has one query in flight");
-        debug_assert_eq!(self.waiting_for_value & !self.waiting, 0, "a value is awaited only from a queried replica");
-        debug_assert_eq!(self.holders & !self.answered, 0, "a holder has answered");
+        debug_assert_eq!(self.answered_count, self.answered.count(), "each replica counts once");
+        debug_assert_eq!(self.waiting_count, self.waiting.count(), "each replica has one query in flight");
+        debug_assert!(self.waiting_for_value.is_subset(self.waiting), "a value is awaited only from a queried replica");
+        debug_assert!(self.holders.is_subset(self.answered), "a holder has answered");
 
-        if self.answers >= self.needed && !self.start_miss_retry() {
+        if self.answered_count >= self.needed && !self.start_miss_retry() {
             return if self.lacks_holder() { self.find_holder() } else { self.conclude() };
         }
-        if self.answers + self.pending >= self.needed {
+        if self.answered_count + self.waiting_count >= self.needed {
             return None;
         }
 
         // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
         let Some(index) = self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) else {
             if self.has_missed() && !self.may_have_moved {
-                return if self.lacks_holder() && self.stalled != 0 { None } else { self.conclude() };
+                return if self.lacks_holder() && !self.stalled.is_empty() { None } else { self.conclude() };
             }
             // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
             if self.is_disputed {
@@ -309,7 +308,7 @@ impl ReadOp {
 
         // One value is enough, so the other replicas send only their version, the "digest".
         let has_value = matches!(self.newest, NewestValue::Absent | NewestValue::Found(..));
-        let value_is_coming = !self.has_missed() && (self.waiting_for_value != 0 || has_value);
+        let value_is_coming = !self.has_missed() && (!self.waiting_for_value.is_empty() || has_value);
         Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
     }
 
@@ -326,14 +325,13 @@ impl ReadOp {
             return;
         }
 
-        let bit = 1 << index;
-        if (self.waiting | self.stalled) & bit == 0 {
+        if !(self.waiting | self.stalled).contains(index) {
             return;
         }
 
-        let wanted_value = self.waiting_for_value & bit != 0;
-        self.stop_awaiting(bit);
-        self.stalled &= !bit;
+        let wanted_value = self.waiting_for_value.contains(index);
+        self.stop_awaiting(index);
+        self.stalled.remove(index);
 
         let version = match result {
             ReadResult::Refused(refusal) => {
@@ -346,7 +344,7 @@ impl ReadOp {
             ReadResult::Later => return,
             ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
             ReadResult::Digest(version) => {
-                self.holders |= bit;
+                self.holders.insert(index);
                 Some(version)
             }
             ReadResult::Witness(version) => {
@@ -356,7 +354,7 @@ impl ReadOp {
                 Some(version)
             }
             ReadResult::Found(entry, access) => {
-                self.holders |= bit;
+                self.holders.insert(index);
                 let version = Some(entry.version);
                 if version >= self.newest.version() {
                     self.newest = NewestValue::Found(entry, access);
@@ -368,14 +366,14 @@ impl ReadOp {
             self.newest = NewestValue::Absent;
         }
 
-        if self.answers == 0 {
+        if self.answered_count == 0 {
             self.first_version = version;
             self.differs = false;
         } else {
             self.differs |= self.first_version != version;
         }
-        self.answered |= bit;
-        self.answers += 1;
+        self.answered.insert(index);
+        self.answered_count += 1;
     }
 
     /// Records that a replica could not be queried, or will not answer.
@@ -392,13 +390,13 @@ impl ReadOp {
         }
 
         let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
-        self.stalled |= self.waiting & 1 << index;
-        self.stop_awaiting(1 << index);
+        self.stalled |= self.waiting & BitSet::of(index);
+        self.stop_awaiting(index);
     }
 
     /// Whether the read has a query that has stalled.
     pub fn has_stalled(&self) -> bool {
-        self.stalled != 0
+        !self.stalled.is_empty()
     }
 
     /// The replica that [`ReadOp::on_slow`] would query.
@@ -418,7 +416,7 @@ impl ReadOp {
 
     /// Whether one copy had no item, and the read waits for a second answer.
     pub fn has_missed(&self) -> bool {
-        self.miss_retry == MissRetry::Taken && self.answers > 0
+        self.miss_retry == MissRetry::Taken && self.answered_count > 0
     }
 
     /// Whether the level is met by a miss, and no replica has said that the item exists.
@@ -429,18 +427,17 @@ impl ReadOp {
 
     /// Whether the item is known to exist, and all that have answered lack its value.
     pub fn lacks_holder(&self) -> bool {
-        self.holders == 0 && matches!(self.newest, NewestValue::Witnessed(_))
+        self.holders.is_empty() && matches!(self.newest, NewestValue::Witnessed(_))
     }
 
     /// The replicas that were queried and have not answered.
     pub fn awaited(&self) -> impl Iterator<Item = Slot> {
-        let positions = (0..self.queried).filter(|position| self.waiting >> position & 1 == 1);
-        positions.map(|position| self.candidates[position])
+        (0..self.queried).filter(|index| self.waiting.contains(*index)).map(|index| self.candidates[index])
     }
 
     /// Stops waiting for an item that may not exist: if any replica has answered, the next step is the answer.
     pub fn stop_waiting(&mut self) {
-        self.needed = self.needed.min(self.answers.max(1));
+        self.needed = self.needed.min(self.answered_count.max(1));
     }
 
     /// The cas token of the newest value, and its read history before this read.
@@ -469,24 +466,24 @@ impl ReadOp {
         }
 
         self.miss_retry = MissRetry::Taken;
-        self.needed = self.answers + 1;
+        self.needed = self.answered_count + 1;
         true
     }
 
     fn does_next_candidate_stay(&self) -> bool {
-        self.queried < self.candidates.len() && self.staying >> self.queried & 1 == 1
+        self.queried < self.candidates.len() && self.staying.contains(self.queried)
     }
 
     /// Whether the answers could miss a write after the end of a move: see [`ReadOp::during_move`].
     #[inline]
     fn lacks_staying_answers(&self) -> bool {
-        (self.answered & self.staying).count_ones() < self.staying_needed
+        (self.answered & self.staying).count() < self.staying_needed
     }
 
     /// Queries the remaining replicas for the value, one after the other.
     #[cold]
     fn find_holder(&mut self) -> Option<ReadStep> {
-        if self.pending > 0 {
+        if self.waiting_count > 0 {
             return None;
         }
 
@@ -518,7 +515,7 @@ impl ReadOp {
 
         self.is_last_resort = true;
         self.queried = 0;
-        self.stalled = 0;
+        self.stalled = BitSet::EMPTY;
         self.next_candidate()
     }
 
@@ -531,19 +528,18 @@ impl ReadOp {
 
         self.candidates.push(successor);
         self.has_tried_successor = true;
-        self.staying = 0;
+        self.staying = BitSet::EMPTY;
         self.staying_needed = 0;
         self.next_candidate()
     }
 
     fn query(&mut self, index: usize, mode: ReadMode) -> ReadStep {
-        let bit = 1 << index;
-        debug_assert_eq!((self.waiting | self.answered) & bit, 0, "a replica must not count twice");
+        debug_assert!(!(self.waiting | self.answered).contains(index), "a replica must not count twice");
 
-        self.waiting |= bit;
-        self.pending += 1;
+        self.waiting.insert(index);
+        self.waiting_count += 1;
         if mode == ReadMode::Value {
-            self.waiting_for_value |= bit;
+            self.waiting_for_value.insert(index);
         }
         ReadStep::Query(self.candidates[index], mode)
     }
@@ -570,32 +566,29 @@ impl ReadOp {
         {
             return Some(self.finish(ReadStep::Answer(Some((entry, access)))));
         }
-        if self.waiting_for_value != 0 {
+        if !self.waiting_for_value.is_empty() {
             return None;
         }
-        if self.holders == 0 {
-            return Some(self.finish(ReadStep::Repair));
-        }
+        let Some(index) = self.holders.first() else { return Some(self.finish(ReadStep::Repair)) };
 
         // The replica that was queried for the value has failed or lacks it. Query the first that holds it, this time
         // for the value, and take its answer back until then.
-        let index = self.holders.trailing_zeros() as usize;
-        self.answered &= !(1 << index);
-        self.holders &= !(1 << index);
-        self.answers -= 1;
+        self.answered.remove(index);
+        self.holders.remove(index);
+        self.answered_count -= 1;
         Some(self.query(index, ReadMode::Value))
     }
 
     #[inline]
-    fn stop_awaiting(&mut self, bit: u64) {
-        self.pending -= u32::from(self.waiting & bit != 0);
-        self.waiting &= !bit;
-        self.waiting_for_value &= !bit;
+    fn stop_awaiting(&mut self, index: usize) {
+        self.waiting_count -= u32::from(self.waiting.contains(index));
+        self.waiting.remove(index);
+        self.waiting_for_value.remove(index);
     }
 
     /// Ends the read without a value, unless a stalled query may still bring one.
     fn give_up(&mut self, step: ReadStep) -> Option<ReadStep> {
-        (self.stalled == 0).then(|| self.finish(step))
+        self.stalled.is_empty().then(|| self.finish(step))
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {

@@ -40,6 +40,9 @@ pub const RECORD_BYTES_MAX: usize = BEFORE_KEY + KEY_BYTES_MAX;
 /// The largest segment, in bytes. Files are small so that the space of delivered hints is freed soon.
 pub const SEGMENT_BYTES_MAX: usize = 8 << 20;
 
+/// No node writes so many segments, so a file with a higher number is not from a node.
+const SEGMENT_NUMBER_MAX: u64 = u64::MAX / 2;
+
 /// The number of a *segment*: a file of hints for one target. A node uses each number once, and a later segment has a
 /// higher one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -54,8 +57,7 @@ impl SegmentId {
     /// The segment with this file name.
     pub fn from_file_name(name: &str) -> Option<Self> {
         let number = u64::from_str_radix(name.strip_suffix(".hints")?, 16).ok()?;
-        // No node writes so many segments: a higher number is not from a node.
-        Some(Self(number)).filter(|id| id.file_name() == name && number >> 63 == 0)
+        Some(Self(number)).filter(|id| id.file_name() == name && number <= SEGMENT_NUMBER_MAX)
     }
 }
 

@@ -10,6 +10,7 @@ use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::Stamp;
 
 use super::pair::{DigestPair, PairPartition, PassStage, QueuedEntries, RepairPass, ReplicaPair, SettlingStamp};
+use crate::bit_set::BitSet;
 use crate::now::Mono;
 
 /// How long to wait before retrying a replica that did not answer.
@@ -145,10 +146,9 @@ impl ReplicaPair {
             return false;
         };
 
-        let differing = (0..BUCKETS).filter(|bucket| mine[*bucket] != theirs[*bucket]);
-        let buckets = differing.fold(0, |bits, bucket| bits | 1 << bucket);
-        if buckets != 0 {
-            pass.buckets = buckets;
+        let differing: BitSet = (0..BUCKETS).filter(|bucket| mine[*bucket] != theirs[*bucket]).collect();
+        if !differing.is_empty() {
+            pass.buckets = differing.to_mask();
             pass.stage = PassStage::Lists(0);
             return true;
         }

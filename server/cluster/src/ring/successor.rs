@@ -34,7 +34,7 @@ pub(super) fn first_config(config: &RingConfig, generation: impl Fn(&NodeName) -
 
 /// Whether `later` was forced from `earlier`.
 pub(super) fn is_successor(earlier: RingId, later: RingId) -> bool {
-    successor_id(earlier, later.0 as u32) == later
+    successor_id(earlier, salt_of(later)) == later
 }
 
 /// Whether a node with config `own` changes to `other`: it is a survivor, or it was no member. A removed member does
@@ -59,4 +59,8 @@ pub fn inherits_copies(earlier: RingId, config: &RingConfig) -> bool {
 fn successor_id(earlier: RingId, salt: u32) -> RingId {
     let hash = Token::of(&[earlier.0.to_le_bytes(), u64::from(salt).to_le_bytes()].concat()).0;
     RingId(hash << u32::BITS | u64::from(salt))
+}
+
+fn salt_of(successor: RingId) -> u32 {
+    successor.0 as u32
 }
