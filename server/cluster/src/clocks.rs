@@ -188,14 +188,20 @@ impl PeerClocks {
     /// If a ring is visible, the node uses the ring's time, whatever its own clock shows. Otherwise more than half of
     /// all wall clocks must be near their median, because nobody can know which of two clocks is right.
     pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
-        if let Some(ring_time_seen_at) = self.ring_time_seen_at {
-            let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
-            return match median(synchronized.map(|sample| sample.estimate(sample.base_ms, own)).collect()) {
-                Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => StartupDecision::Synchronize(base),
-                _ => StartupDecision::Wait,
-            };
+        match self.ring_time_seen_at {
+            Some(seen_at) if now.since(seen_at) < SAMPLING_TIME => StartupDecision::Wait,
+            Some(_) => self.decide_by_ring(now, own),
+            None => self.decide_by_wall_clocks(now, own),
         }
+    }
 
+    fn decide_by_ring(&self, now: Mono, own: u64) -> StartupDecision {
+        let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
+        let base = median(synchronized.map(|sample| sample.estimate(sample.base_ms, own)).collect());
+        base.map_or(StartupDecision::Wait, StartupDecision::Synchronize)
+    }
+
+    fn decide_by_wall_clocks(&self, now: Mono, own: u64) -> StartupDecision {
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
             let heard = self.samples.get(name).is_some_and(|sample| is_fresh(sample, now));
             !heard && now.since(*since) < SAMPLE_TIMEOUT

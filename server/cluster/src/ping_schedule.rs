@@ -57,26 +57,22 @@ impl PingSchedule {
     /// The peers to ping now. Of those that have waited equally long the first one is taken. If each node begins its
     /// list after itself, no two nodes ping the same peer.
     pub fn due<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
-        let has_waited = |peer: &PingCandidate<T>, time| peer.last_ping.is_none_or(|last| now.since(last) >= time);
-        let is_ready = |peer: &&PingCandidate<T>| has_waited(peer, PING_EVERY);
+        let mut due = due_used_peers(now, peers);
+        self.add_idle_peers(now, peers, &mut due);
+        due
+    }
 
-        let has_doubts = peers.iter().any(|peer| peer.is_doubted);
-        let quiet_max = QUIET_PER_USED_PEER * peers.iter().filter(|peer| peer.is_used).count() as u32;
-        let needs_ping = |peer: &&PingCandidate<T>| {
-            let is_quiet = has_waited(peer, quiet_max) && now.since(peer.answered_at) >= quiet_max;
-            let is_pressing = has_doubts || peer.is_watched || peer.is_urgent;
-            peer.is_used && (is_quiet || is_pressing || has_waited(peer, STATUS_PING_EVERY))
-        };
-        let mut due: Vec<T> = peers.iter().filter(is_ready).filter(needs_ping).map(|peer| peer.peer).collect();
-
-        let is_fast = has_doubts || peers.iter().any(|peer| peer.is_urgent);
+    /// Adds a few doubted peers and, if it is time, the next one of the round-robin.
+    fn add_idle_peers<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>], due: &mut Vec<T>) {
+        let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_urgent);
         let every = if is_fast { FAST_PING_EVERY } else { IDLE_PING_EVERY };
         let rotates = self.rotated_at.is_none_or(|at| now.since(at) >= every);
         if !is_fast && !rotates {
-            return due;
+            return;
         }
 
-        let mut idle: Vec<&PingCandidate<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
+        let mut idle: Vec<&PingCandidate<T>> =
+            peers.iter().filter(|peer| !peer.is_used && peer.has_waited(now, PING_EVERY)).collect();
         idle.sort_by_key(|peer| peer.last_ping);
         let doubted = idle.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME);
         due.extend(doubted.map(|peer| peer.peer));
@@ -89,7 +85,26 @@ impl PingSchedule {
                 due.push(next.peer);
             }
         }
-        due
+    }
+}
+
+fn due_used_peers<T: Copy>(now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
+    let used = || peers.iter().filter(|peer| peer.is_used);
+    let has_doubts = peers.iter().any(|peer| peer.is_doubted);
+    let quiet_max = QUIET_PER_USED_PEER * used().count() as u32;
+
+    let needs_ping = |peer: &&PingCandidate<T>| {
+        let is_quiet = peer.has_waited(now, quiet_max) && now.since(peer.answered_at) >= quiet_max;
+        let is_pressing = has_doubts || peer.is_watched || peer.is_urgent;
+        is_quiet || is_pressing || peer.has_waited(now, STATUS_PING_EVERY)
+    };
+    used().filter(|peer| peer.has_waited(now, PING_EVERY)).filter(needs_ping).map(|peer| peer.peer).collect()
+}
+
+impl<T> PingCandidate<T> {
+    /// Whether its last ping is at least this long ago.
+    fn has_waited(&self, now: Mono, time: Duration) -> bool {
+        self.last_ping.is_none_or(|last| now.since(last) >= time)
     }
 }
 

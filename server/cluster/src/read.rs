@@ -95,6 +95,20 @@ enum Probe {
     Failed,
 }
 
+/// The index of the candidate that gets the [`Probe`], and the retry after a miss.
+const SECOND_CANDIDATE: usize = 1;
+
+impl Probe {
+    #[inline]
+    fn after_reply(result: &ReadResult) -> Self {
+        match result {
+            ReadResult::Absent | ReadResult::MaybeEvicted(_) => Self::Answered(Stamp::ZERO),
+            ReadResult::Digest(version) => Self::Answered(version.stamp),
+            _ => Self::Failed,
+        }
+    }
+}
+
 /// The read of one key at one level. Its sets hold indexes into the candidates.
 #[derive(Clone, Debug)]
 pub struct ReadOp {
@@ -249,7 +263,7 @@ impl ReadOp {
 
     /// Sends the probe after the first query, and lets its answer replace the retry unless it shows another entry.
     fn decide_with_probe(&mut self) -> Option<ReadStep> {
-        let second = self.candidates[1];
+        let second = self.candidates[SECOND_CANDIDATE];
         let retry = Some(ReadStep::Query(second, ReadMode::Value));
         if self.probe == Probe::Planned && self.queried > 0 {
             self.probe = Probe::Sent;
@@ -294,34 +308,41 @@ impl ReadOp {
             return None;
         }
 
-        // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
-        let Some(index) = self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) else {
-            if self.has_missed() && !self.may_have_moved {
-                return if self.lacks_holder() && !self.stalled.is_empty() { None } else { self.conclude() };
-            }
-            // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
-            if self.is_disputed {
-                return Some(self.finish(ReadStep::Repair));
-            }
-            return self.give_up(ReadStep::Unmet);
-        };
+        // Too few answers can still arrive, so query one more replica.
+        match self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) {
+            Some(index) => Some(self.query(index, self.next_query_mode())),
+            None => self.conclude_without_candidates(),
+        }
+    }
 
-        // One value is enough, so the other replicas send only their version, the "digest".
+    /// One value is enough, so the other replicas send only their version, the "digest".
+    #[inline]
+    fn next_query_mode(&self) -> ReadMode {
         let has_value = matches!(self.newest, NewestValue::Absent | NewestValue::Found(..));
         let value_is_coming = !self.has_missed() && (!self.waiting_for_value.is_empty() || has_value);
-        Some(self.query(index, if value_is_coming { ReadMode::Digest } else { ReadMode::Value }))
+        if value_is_coming { ReadMode::Digest } else { ReadMode::Value }
+    }
+
+    /// Ends a read that has too few answers and no replica left to query, unless a stalled query may still help.
+    #[inline]
+    fn conclude_without_candidates(&mut self) -> Option<ReadStep> {
+        if self.has_missed() && !self.may_have_moved {
+            return if self.lacks_holder() && self.has_stalled() { None } else { self.conclude() };
+        }
+
+        // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
+        if self.is_disputed {
+            return Some(self.finish(ReadStep::Repair));
+        }
+        self.give_up(ReadStep::Unmet)
     }
 
     /// Records a replica's reply or refusal.
     pub fn on_result(&mut self, from: Slot, result: ReadResult) {
         let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
         // A hedge may be in flight beside the probe. Only it can bring a value, and other replies suit both.
-        if self.probe == Probe::Sent && index == 1 && !matches!(result, ReadResult::Found(..)) {
-            self.probe = match result {
-                ReadResult::Absent | ReadResult::MaybeEvicted(_) => Probe::Answered(Stamp::ZERO),
-                ReadResult::Digest(version) => Probe::Answered(version.stamp),
-                _ => Probe::Failed,
-            };
+        if self.probe == Probe::Sent && index == SECOND_CANDIDATE && !matches!(result, ReadResult::Found(..)) {
+            self.probe = Probe::after_reply(&result);
             return;
         }
 
@@ -334,12 +355,7 @@ impl ReadOp {
         self.stalled.remove(index);
 
         let version = match result {
-            ReadResult::Refused(refusal) => {
-                self.has_met_recovery |= refusal == Refusal::Recovering;
-                self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
-                self.may_have_moved |= matches!(refusal, Refusal::Epoch(Epoch(1..)) | Refusal::NotReplica);
-                return;
-            }
+            ReadResult::Refused(refusal) => return self.on_refusal(refusal),
             // The replica has deferred this key, and the worker requests it again.
             ReadResult::Later => return,
             ReadResult::Absent | ReadResult::MaybeEvicted(_) => None,
@@ -376,6 +392,13 @@ impl ReadOp {
         self.answered_count += 1;
     }
 
+    #[inline]
+    fn on_refusal(&mut self, refusal: Refusal) {
+        self.has_met_recovery |= refusal == Refusal::Recovering;
+        self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
+        self.may_have_moved |= matches!(refusal, Refusal::Epoch(Epoch(1..)) | Refusal::NotReplica);
+    }
+
     /// Records that a replica could not be queried, or will not answer.
     pub fn on_lost(&mut self, from: Slot) {
         // `Busy` stands for any refusal that does not dispute the placement.
@@ -385,7 +408,8 @@ impl ReadOp {
     /// Records that a queried replica has fallen silent on a congested link, so that its reply may still arrive.
     pub fn on_stalled(&mut self, from: Slot) {
         // A probe only saves time, and a second opinion on a miss is not worth the wait.
-        if self.probe == Probe::Sent && self.candidates[1] == from || self.is_miss_acceptable() {
+        let is_probed = self.probe == Probe::Sent && self.candidates[SECOND_CANDIDATE] == from;
+        if is_probed || self.is_miss_acceptable() {
             return self.on_lost(from);
         }
 
@@ -560,7 +584,12 @@ impl ReadOp {
             return Some(self.finish(ReadStep::Answer(None)));
         }
 
-        // All have the same version. It remains to get its value.
+        self.conclude_with_value()
+    }
+
+    /// Answers with the value of the version on which all replicas agree, or first gets that value.
+    #[inline]
+    fn conclude_with_value(&mut self) -> Option<ReadStep> {
         if self.newest.version() == self.first_version
             && let NewestValue::Found(entry, access) = std::mem::replace(&mut self.newest, NewestValue::Unknown)
         {

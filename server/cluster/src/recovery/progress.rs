@@ -157,27 +157,39 @@ impl PartitionRecovery {
         single_copies: bool,
         status_of: &impl Fn(Slot) -> SourceStatus,
     ) -> Option<Completion> {
-        let finished_sources = self.finished_sources().count();
+        match &self.saved_quorum {
+            Some(quorum) => self.completion_of_saved_copy(quorum.needed(single_copies), status_of),
+            None => self.completion_of_unsaved_copy(single_copies, status_of),
+        }
+    }
 
-        if let Some(quorum) = &self.saved_quorum {
-            let needed = quorum.needed(single_copies);
-            if finished_sources < needed || self.awaits(SourceStatus::Reachable, status_of) {
-                return None;
-            }
-            // A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
-            // `needed` already leaves that copy out, so it is both the number of sources and of other vouchers.
-            return Some(Completion {
-                finished_sources,
-                is_refounded: false,
-                excludes_lost: false,
-                vouchers_needed: needed,
-            });
+    fn completion_of_saved_copy(&self, needed: usize, status_of: &impl Fn(Slot) -> SourceStatus) -> Option<Completion> {
+        let finished_sources = self.finished_sources().count();
+        if finished_sources < needed || self.awaits(SourceStatus::Reachable, status_of) {
+            return None;
         }
 
+        Some(Completion {
+            finished_sources,
+            // A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
+            // `needed` already leaves that copy out, so it is both the number of sources and of other vouchers.
+            vouchers_needed: needed,
+            is_refounded: false,
+            excludes_lost: false,
+        })
+    }
+
+    fn completion_of_unsaved_copy(
+        &self,
+        single_copies: bool,
+        status_of: &impl Fn(Slot) -> SourceStatus,
+    ) -> Option<Completion> {
         let is_over = self.is_fetch_over(status_of) && !self.is_uncovered(single_copies, status_of);
         if !is_over || !self.missing_consents(status_of).is_empty() {
             return None;
         }
+
+        let finished_sources = self.finished_sources().count();
         let is_refounded = finished_sources < self.sources_needed;
         debug_assert!(
             !is_refounded || !self.awaits(SourceStatus::Reachable, status_of),

@@ -88,32 +88,15 @@ impl ReplicaPair {
         }
 
         let digests = DigestPair { mine, theirs: theirs.digest };
-        let was_retrying = std::mem::take(&mut state.is_retrying);
-        state.has_differed = digests.mine != digests.theirs;
-
-        let has_same_writes = offset.is_some() && offset == state.clean_offset;
-        // Evictions keep digests different. If both are as when a pass found nothing missing, so would another one.
-        let is_unchanged = state.clean_digests == Some(digests);
-        if !state.has_differed || has_same_writes || is_unchanged {
-            state.agreed = state.agreed.max(self.settled);
-            state.clean_digests = (!state.has_differed).then_some(digests).or(state.clean_digests);
-            state.clean_offset = offset.or(state.clean_offset);
-            state.recheck_at = None;
-            return;
+        match compare_digests(state, now, self.settled, digests, offset) {
+            FollowUp::Nothing => {}
+            FollowUp::Retry => {
+                self.urgent.insert(partition);
+            }
+            FollowUp::Pass => {
+                self.passes.insert(partition, RepairPass::new(self.settled, digests, offset));
+            }
         }
-
-        // No pass starts while a deferred entry may still arrive.
-        if state.recheck_at.is_some_and(|at| now < at) {
-            return;
-        }
-
-        // A second look costs far less than a pass, and the write that was in flight has arrived by then.
-        if state.clean_offset.is_some() && !was_retrying {
-            state.is_retrying = true;
-            self.urgent.insert(partition);
-            return;
-        }
-        self.passes.insert(partition, RepairPass::new(self.settled, digests, offset));
     }
 
     fn on_digest_refused(&mut self, now: Mono, partition: Partition, refusal: Refusal) {
@@ -217,6 +200,49 @@ impl ReplicaPair {
         state.clean_digests = is_clean.then_some(pass.digests);
         state.clean_offset = pass.offset.filter(|_| is_clean);
     }
+}
+
+/// What a comparison of a partition's digests calls for.
+enum FollowUp {
+    Nothing,
+    /// Another comparison of the digests.
+    Retry,
+    Pass,
+}
+
+/// Records a comparison in `state`. If it shows that no write was missed, the replicas agree up to `settled`.
+fn compare_digests(
+    state: &mut PairPartition,
+    now: Mono,
+    settled: Stamp,
+    digests: DigestPair,
+    offset: Option<u64>,
+) -> FollowUp {
+    let was_retrying = std::mem::take(&mut state.is_retrying);
+    state.has_differed = digests.mine != digests.theirs;
+
+    let has_same_writes = offset.is_some() && offset == state.clean_offset;
+    // Evictions keep digests different. If both are as when a pass found nothing missing, so would another one.
+    let is_unchanged = state.clean_digests == Some(digests);
+    if !state.has_differed || has_same_writes || is_unchanged {
+        state.agreed = state.agreed.max(settled);
+        state.clean_digests = (!state.has_differed).then_some(digests).or(state.clean_digests);
+        state.clean_offset = offset.or(state.clean_offset);
+        state.recheck_at = None;
+        return FollowUp::Nothing;
+    }
+
+    // No pass starts while a deferred entry may still arrive.
+    if state.recheck_at.is_some_and(|at| now < at) {
+        return FollowUp::Nothing;
+    }
+
+    // A second look costs far less than a pass, and the write that was in flight has arrived by then.
+    if state.clean_offset.is_some() && !was_retrying {
+        state.is_retrying = true;
+        return FollowUp::Retry;
+    }
+    FollowUp::Pass
 }
 
 impl PairPartition {

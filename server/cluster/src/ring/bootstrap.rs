@@ -213,6 +213,13 @@ impl RingConsensus {
 
     /// Begins or continues an attempt to found a ring, if that is up to this node.
     fn try_to_found(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        self.update_founding_attempt(now);
+        self.request_consents(out);
+        self.found_if_all_consent(now, out);
+    }
+
+    /// Abandons an attempt that is too old or no longer up to this node, and begins one that is due.
+    fn update_founding_attempt(&mut self, now: Mono) {
         if self.is_founding_held() {
             if let Some(search) = &mut self.search {
                 search.abandon_founding();
@@ -238,12 +245,14 @@ impl RingConsensus {
             let give_up_at = now.after(FOUNDING_TIME);
             search.founding = Some(FoundingAttempt { ring: new_ring, give_up_at, invited, consenters: LiteMap::new() });
         }
+    }
 
-        let Some(founding) = &search.founding else { return };
+    fn request_consents(&self, out: &mut Vec<RingEffect>) {
+        let Some(RingSearch { founding: Some(founding), .. }) = &self.search else { return };
+
         let message = RingMessage::FoundProposal { cluster: self.own.cluster.clone(), ring: founding.ring };
         let silent = founding.invited.iter().filter(|name| !founding.consenters.contains_key(*name));
         out.extend(silent.map(|name| send(name, message.clone())));
-        self.found_if_all_consent(now, out);
     }
 
     /// Consents to a founder, unless this node knows a ring or a smaller name, or has consented to another founder.

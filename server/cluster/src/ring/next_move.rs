@@ -107,31 +107,39 @@ impl RingConsensus {
 
     /// The move that completes or aborts the one in progress, if it is time for either.
     fn end_of_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> Option<RingMove> {
-        let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
-
-        // A move is aborted if it loses a member that it needs: the mover, or any member if the number of replicas
-        // changes. A leave is never aborted here, because the others can complete it without the leaving member.
-        let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
-        let is_needed = |name: &NodeName| needs_all || *name == mover.name;
-        let is_gone_or_going = |name: &NodeName| {
-            (*name == self.own.name && self.leaving) || ring.removals.contains(name) || is_absent(name, ABORT_AFTER)
-        };
-        let mut names = ring.config.members.iter().map(|member| &member.name);
-        if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && is_gone_or_going(name)) {
+        if self.must_abort_move(now, ring, mover) {
             return Some(RingMove::Abort);
         }
 
-        // The move is complete once all members that stay are synced or skipped. A member that shut down gracefully
-        // catches up when it returns, so it is skipped unless a live mover is about to drop data.
+        // Only the collectors get all reports, so only they propose the completion.
+        let may_complete = self.is_move_done(now, ring, mover) && self.collectors().contains(&self.own.name);
+        may_complete.then_some(RingMove::Complete)
+    }
+
+    /// Whether the move has lost a member that it needs. The others can complete a leave without the leaving member.
+    fn must_abort_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> bool {
+        let is_gone_or_going = |name: &NodeName| {
+            (*name == self.own.name && self.leaving)
+                || ring.removals.contains(name)
+                || ring.is_absent_for(now, name, ABORT_AFTER)
+        };
+
+        let mut names = ring.config.members.iter().map(|member| &member.name);
+        mover.standing != MemberStatus::Leaving && names.any(|name| move_needs(mover, name) && is_gone_or_going(name))
+    }
+
+    /// Whether all members that stay are synced, or need not be waited for.
+    fn is_move_done(&self, now: Mono, ring: &RingState, mover: &RingMember) -> bool {
+        // A member that shut down gracefully catches up when it returns, so it is skipped unless a live mover is about
+        // to drop data.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
-            !is_needed(name) && (is_absent(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
+            !move_needs(mover, name)
+                && (ring.is_absent_for(now, name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
-        let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
-        let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
 
-        // Only the collectors get all reports, so only they propose the completion.
-        (is_done && self.collectors().contains(&self.own.name)).then_some(RingMove::Complete)
+        let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
+        staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name))
     }
 
     /// A member that gossip has had as failed for so long that it is not expected back.
@@ -221,4 +229,10 @@ impl RingConsensus {
             self.replica_count.on_report(now, &ring.config, from, replicas);
         }
     }
+}
+
+/// A move needs its mover, and every member if the number of replicas changes.
+fn move_needs(mover: &RingMember, name: &NodeName) -> bool {
+    let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
+    needs_all || *name == mover.name
 }

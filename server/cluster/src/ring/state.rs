@@ -150,6 +150,11 @@ impl RingState {
         reported.iter().find(|(slot, _)| *slot == member.slot).map(|(_, generation)| *generation)
     }
 
+    /// Whether a member has been absent for at least `time`.
+    pub(super) fn is_absent_for(&self, now: Mono, name: &NodeName, time: Duration) -> bool {
+        self.absent.get(name).is_some_and(|since| now.since(*since) >= time)
+    }
+
     /// The members that decide the next config.
     pub(super) fn voters(&self) -> Vec<NodeName> {
         self.config.voters().map(|member| member.name.clone()).collect()
@@ -374,18 +379,15 @@ impl RingConsensus {
 
     /// Updates since when each member has been absent, and since when this node has watched without a break.
     pub(super) fn note_absent(&mut self, now: Mono) {
+        self.update_absent_members(now);
+        self.update_awaited_zones(now);
+        self.update_watch(now);
+    }
+
+    fn update_absent_members(&mut self, now: Mono) {
         let Some(ring) = &mut self.ring else { return };
         let is_present =
             |name: &NodeName| *name == self.own.name || self.visible.get(name).is_some_and(|seen| seen.alive);
-
-        // While it is paused or in a minority, this node may miss a return, so that time must not lead to a removal.
-        let present = ring.config.members.iter().filter(|member| is_present(&member.name)).count();
-        let is_in_minority = present < majority(ring.config.members.len());
-        let was_paused = now.since(self.watched_at) > WATCH_GAP_MAX;
-        if is_in_minority || was_paused {
-            self.watching_since = now;
-        }
-        self.watched_at = now;
 
         let before = std::mem::take(&mut ring.absent);
         for member in ring.config.members.iter().filter(|member| !is_present(&member.name)) {
@@ -393,13 +395,30 @@ impl RingConsensus {
             ring.absent.insert(member.name.clone(), since);
         }
         ring.loading.retain(|name| ring.absent.contains_key(name));
+    }
+
+    fn update_awaited_zones(&mut self, now: Mono) {
+        let Some(ring) = &mut self.ring else { return };
 
         ring.awaited_at.retain(|name, _| ring.absent.contains_key(name));
         if self.own.waits_for_zone && !ring.absent.is_empty() {
-            for awaited in zones::awaited_zones(&ring.config, |name| !is_present(name)) {
+            for awaited in zones::awaited_zones(&ring.config, |name| ring.absent.contains_key(name)) {
                 ring.awaited_at.extend(awaited.members.into_iter().map(|name| (name.clone(), now)));
             }
         }
+    }
+
+    /// While it is paused or in a minority, this node may miss a return, so that time must not lead to a removal.
+    fn update_watch(&mut self, now: Mono) {
+        let Some(ring) = &self.ring else { return };
+
+        let members = ring.config.members.len();
+        let is_in_minority = members - ring.absent.len() < majority(members);
+        let was_paused = now.since(self.watched_at) > WATCH_GAP_MAX;
+        if is_in_minority || was_paused {
+            self.watching_since = now;
+        }
+        self.watched_at = now;
     }
 
     fn other_members(&self) -> impl Iterator<Item = NodeName> {
