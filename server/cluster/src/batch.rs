@@ -67,6 +67,15 @@ struct KeyState {
     has_old_value: bool,
 }
 
+/// What a [replay](Batch::replay) knows of the key between two commands.
+enum ReplayedKey {
+    Unknown,
+    /// It has a live item, whose content is unknown.
+    Live,
+    /// A set or a delete of the batch has determined it.
+    Known(KeyState),
+}
+
 impl Batch<'_> {
     /// Applies the batch to `held`, the newest live item. Returns `None` if its values are too large for a batch.
     pub fn apply(&self, held: Option<&Item>, access: AccessInfo) -> Option<BatchEffect> {
@@ -98,37 +107,44 @@ impl Batch<'_> {
     /// Returns the outcomes of a batch that has made a version, from its mutations alone. Those that depend on the item
     /// before the batch are `None`. Returns `None` if its values are too large for a batch.
     pub fn replay(&self) -> Option<Vec<Option<MutationOutcome>>> {
+        // If no mutation changes an absent key, the version proves that there was an item.
         let needs_item = |mutation| mutate(mutation, None, AccessInfo::default(), usize::MAX).1 == KeyChange::Keep;
-        let mut has_item = self.mutations.iter().all(needs_item);
-        let mut known: Option<KeyState> = None;
-        let mut outcomes = Vec::with_capacity(self.mutations.len());
+        let mut key = if self.mutations.iter().all(needs_item) { ReplayedKey::Live } else { ReplayedKey::Unknown };
 
-        for (index, mutation) in self.mutations.iter().enumerate() {
-            if is_blind(mutation) {
-                known.get_or_insert_default();
-            }
+        let outcomes: Vec<_> = (0..self.mutations.len()).map(|index| self.replay_step(&mut key, index)).collect();
+        fits_frame(&self.returned_lengths(outcomes.iter().flatten())).then_some(outcomes)
+    }
 
-            outcomes.push(match (&mut known, mutation) {
-                (Some(key), _) => Some(self.step(key, index)),
-                (None, Mutation::Touch(_)) if has_item => Some(MutationOutcome::Touched),
-                (None, Mutation::Remove(remove)) if *remove == RemoveMutation::default() => {
-                    known = Some(KeyState::default());
-                    has_item.then_some(MutationOutcome::Deleted)
-                }
-                (None, _) => None,
-            });
-
-            has_item &= match mutation {
-                Mutation::Touch(expiry) | Mutation::GetAndTouch(expiry) => !expiry.is_past(self.now),
-                _ => *mutation == Mutation::Confirm,
-            };
-
-            // An item that has expired by now may have been live then, and a set that fails leaves an unknown one.
-            let has_failed = outcomes[index] == Some(MutationOutcome::TooLarge);
-            known.take_if(|key| has_failed || (key.item.is_some() && key.live_item(self.now).is_none()));
+    fn replay_step(&self, key: &mut ReplayedKey, index: usize) -> Option<MutationOutcome> {
+        let mutation = &self.mutations[index];
+        if is_blind(mutation) && !matches!(key, ReplayedKey::Known(_)) {
+            *key = ReplayedKey::Known(KeyState::default());
         }
 
-        fits_frame(&self.returned_lengths(outcomes.iter().flatten())).then_some(outcomes)
+        match key {
+            ReplayedKey::Known(state) => {
+                let outcome = self.step(state, index);
+
+                // An item that has expired by now may have been live then, and a set that fails leaves an unknown one.
+                let has_expired = state.item.is_some() && state.live_item(self.now).is_none();
+                if has_expired || outcome == MutationOutcome::TooLarge {
+                    *key = ReplayedKey::Unknown;
+                }
+                Some(outcome)
+            }
+            _ if is_plain_delete(mutation) => {
+                let was_live = matches!(key, ReplayedKey::Live);
+                *key = ReplayedKey::Known(KeyState::default());
+                was_live.then_some(MutationOutcome::Deleted)
+            }
+            ReplayedKey::Live => {
+                if !keeps_item_live(mutation, self.now) {
+                    *key = ReplayedKey::Unknown;
+                }
+                matches!(mutation, Mutation::Touch(_)).then_some(MutationOutcome::Touched)
+            }
+            ReplayedKey::Unknown => None,
+        }
     }
 
     /// Returns the lengths of the values in the reply. Consecutive outcomes that share a value count once, as they do in
@@ -206,6 +222,18 @@ impl KeyState {
             _ if self.is_read => KeyChange::MarkRead,
             _ => KeyChange::Keep,
         }
+    }
+}
+
+fn is_plain_delete(mutation: &Mutation) -> bool {
+    matches!(mutation, Mutation::Remove(remove) if *remove == RemoveMutation::default())
+}
+
+/// Whether a live item is certain to be live after the mutation, whatever its content.
+fn keeps_item_live(mutation: &Mutation, now: UnixMillis) -> bool {
+    match mutation {
+        Mutation::Touch(expiry) | Mutation::GetAndTouch(expiry) => !expiry.is_past(now),
+        _ => *mutation == Mutation::Confirm,
     }
 }
 
