@@ -8,6 +8,8 @@ use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
+use crate::now::Mono;
+
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Acceptor {
     /// Lower proposals are refused.
@@ -15,20 +17,25 @@ pub(super) struct Acceptor {
     pub(super) accepted: Option<(RingBallot, RingConfig)>,
 }
 
+/// The refusal of a ballot, because a higher one was promised.
+pub(super) struct Rejection {
+    pub(super) promised: RingBallot,
+}
+
 impl Acceptor {
-    /// Phase 1: promises `ballot`, and returns the last accepted proposal. `Err` has the higher promised ballot.
-    pub(super) fn prepare(&mut self, ballot: RingBallot) -> Result<Option<(RingBallot, RingConfig)>, RingBallot> {
+    /// Phase 1: promises `ballot`, and returns the last accepted proposal.
+    pub(super) fn prepare(&mut self, ballot: RingBallot) -> Result<Option<(RingBallot, RingConfig)>, Rejection> {
         if ballot < self.promised {
-            return Err(self.promised);
+            return Err(Rejection { promised: self.promised });
         }
         self.promised = ballot;
         Ok(self.accepted.clone())
     }
 
-    /// Phase 2: accepts a proposal. `Err` has the higher ballot that was promised.
-    pub(super) fn accept(&mut self, ballot: RingBallot, config: &RingConfig) -> Result<(), RingBallot> {
+    /// Phase 2: accepts a proposal.
+    pub(super) fn accept(&mut self, ballot: RingBallot, config: &RingConfig) -> Result<(), Rejection> {
         if ballot < self.promised {
-            return Err(self.promised);
+            return Err(Rejection { promised: self.promised });
         }
         self.promised = ballot;
         self.accepted = Some((ballot, config.clone()));
@@ -50,7 +57,11 @@ pub(super) enum VotingRight {
     /// It is no voter of this config.
     None,
     /// An earlier generation may have voted. The node recovers its acceptor state from the others.
-    Recovering(VoterRecovery),
+    Recovering {
+        recovery: VoterRecovery,
+        /// When to request their states again.
+        request_at: Mono,
+    },
     Voting {
         /// Whether the right carries over to later configs without a recovery. That is safe only if no earlier
         /// generation can have voted on them. A config that any node has accepted may be decided, and an earlier

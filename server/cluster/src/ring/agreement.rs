@@ -11,10 +11,10 @@ use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share};
 use memring_protocol::ring_message::{Generations, RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::SLOTS_MAX;
 
-use super::acceptor::Acceptor;
-use super::cancel;
+use super::acceptor::{Acceptor, Rejection};
+use super::cancel::{self, Intent};
 use super::change::{self, RingMove};
-use super::proposal::Proposal;
+use super::proposal::{Phase, Proposal, Proposer};
 use super::state::RingState;
 use super::{RingConsensus, RingEffect, send};
 use crate::now::Mono;
@@ -114,10 +114,10 @@ impl RingConsensus {
         let wait = self.jitter(if is_backup { PROPOSE_LATE } else { PROPOSE_SOON });
 
         let Some(ring) = &mut self.ring else { return };
-        if desired.is_none() {
-            ring.propose_at = None;
-        } else if !ring.is_proposing() {
-            ring.propose_at = Some(now.after(wait));
+        match ring.proposer {
+            Proposer::Idle if desired.is_some() => ring.proposer = Proposer::Scheduled(now.after(wait)),
+            Proposer::Scheduled(_) if desired.is_none() => ring.proposer = Proposer::Idle,
+            _ => {}
         }
 
         self.advance(now, out);
@@ -127,23 +127,24 @@ impl RingConsensus {
     pub(super) fn tick_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
 
-        if let Some(proposal) = &mut ring.proposal {
-            if proposal.give_up_at <= now {
-                self.back_off(now);
-            } else if proposal.resend_at <= now {
+        match &mut ring.proposer {
+            Proposer::Scheduled(at) if *at <= now => {
+                ring.proposer = Proposer::Idle;
+                self.propose(now, out);
+            }
+            Proposer::Running(proposal) if proposal.give_up_at <= now => self.back_off(now),
+            Proposer::Running(proposal) if proposal.resend_at <= now => {
                 proposal.resend_at = now.after(RESEND_PERIOD);
                 self.send_proposal(out);
             }
-        } else if ring.propose_at.is_some_and(|at| at <= now) {
-            ring.propose_at = None;
-            self.propose(now, out);
+            _ => {}
         }
     }
 
     /// Begins phase 1 with a ballot above all that this node has seen.
     fn propose(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        debug_assert!(ring.proposal.is_none(), "a node makes one attempt at a time");
+        debug_assert!(ring.proposer.is_idle(), "a node makes one attempt at a time");
         let Some(slot) = ring.config.member_named(&self.own.name).map(|member| member.slot.number()) else { return };
 
         ring.round = ring.round.max(ring.acceptor.promised.round).saturating_add(1);
@@ -154,7 +155,7 @@ impl RingConsensus {
             let Ok(accepted) = ring.acceptor.prepare(ballot) else { return };
             proposal.promise(self.own.name.clone(), self.generation, accepted);
         }
-        ring.proposal = Some(proposal);
+        ring.proposer = Proposer::Running(proposal);
 
         self.send_proposal(out);
         self.advance(now, out);
@@ -166,24 +167,24 @@ impl RingConsensus {
         let wait = self.jitter(BACKOFF * (1 << doublings));
 
         if let Some(ring) = &mut self.ring {
-            ring.proposal = None;
             ring.attempts = ring.attempts.saturating_add(1);
-            ring.propose_at = Some(now.after(wait));
+            ring.proposer = Proposer::Scheduled(now.after(wait));
         }
     }
 
     /// Sends the present phase to the voters whose vote is missing.
     fn send_proposal(&self, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
-        let Some(proposal) = &ring.proposal else { return };
+        let Proposer::Running(proposal) = &ring.proposer else { return };
 
         let ballot = proposal.ballot;
-        let step = match &proposal.value {
-            None => VoteStep::Prepare(ballot),
-            Some(config) => VoteStep::Accept { ballot, config: config.clone() },
+        let step = match &proposal.phase {
+            Phase::Prepare => VoteStep::Prepare(ballot),
+            Phase::Accept(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
 
-        let message = cancel::message(&ring.config, self.cancels(ring), step);
+        let intent = if self.cancels(ring) { Intent::CancelLeave } else { Intent::Other };
+        let message = cancel::message(&ring.config, intent, step);
         for voter in ring.voters() {
             if voter != self.own.name && !proposal.has_voted(&voter, &ring.generations) {
                 out.push(send(&voter, message.clone()));
@@ -195,10 +196,10 @@ impl RingConsensus {
     fn advance(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         // In a ring with one voter, its own vote completes both phases.
         while let Some(proposal) = self.proposal_with_enough_votes().cloned() {
-            match proposal.value {
-                None => self.begin_phase_two(now, proposal, out),
+            match proposal.phase {
+                Phase::Prepare => self.begin_phase_two(now, proposal, out),
                 // The new config may call for another move. The next call schedules it, which is soon enough.
-                Some(decided) => {
+                Phase::Accept(decided) => {
                     self.adopt(now, decided.clone(), out);
                     self.announce(now, RingMessage::Config(decided), out);
                 }
@@ -209,7 +210,7 @@ impl RingConsensus {
     /// This node's proposal, if its present phase is complete.
     fn proposal_with_enough_votes(&self) -> Option<&Proposal> {
         let ring = self.ring.as_ref()?;
-        let proposal = ring.proposal.as_ref()?;
+        let proposal = ring.proposer.running()?;
         let voters = ring.voters();
 
         // Taking a leave back may need a promise from every voter, not only from a majority: `cancel` explains why.
@@ -234,20 +235,20 @@ impl RingConsensus {
         // A config that a voter has accepted may already be decided, so it takes precedence over this node's move.
         let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
         let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
-            ring.proposal = None;
+            ring.proposer.abandon_running();
             return;
         };
         debug_assert!(change::is_step(&ring.config, &value), "a proposal is one move away from the config");
         out.extend(warning.map(RingEffect::Warn));
 
-        proposal.value = Some(value.clone());
+        proposal.phase = Phase::Accept(value.clone());
         proposal.resend_at = now.after(RESEND_PERIOD);
         proposal.give_up_at = now.after(ATTEMPT_TIME);
         if ring.may_vote() && ring.acceptor.accept(proposal.ballot, &value).is_ok() {
             proposal.accept(self.own.name.clone(), self.generation);
         }
 
-        ring.proposal = Some(proposal);
+        ring.proposer = Proposer::Running(proposal);
         self.send_proposal(out);
     }
 
@@ -299,7 +300,7 @@ impl RingConsensus {
 
         let step = match ring.acceptor.prepare(ballot) {
             Ok(accepted) => VoteStep::Promise { ballot, accepted, generations: ring.generations_by_slot() },
-            Err(promised) => VoteStep::Rejected(promised),
+            Err(Rejection { promised }) => VoteStep::Rejected(promised),
         };
         out.push(vote(ring, from, step));
     }
@@ -316,7 +317,7 @@ impl RingConsensus {
 
         let Some(ring) = &mut self.ring else { return };
         let Some(generation) = ring.reported_generation(from, generations) else { return };
-        let Some(proposal) = &mut ring.proposal else { return };
+        let Proposer::Running(proposal) = &mut ring.proposer else { return };
         if proposal.ballot == ballot && proposal.is_in_phase_one() {
             proposal.promise(from.clone(), generation, accepted);
         }
@@ -331,7 +332,7 @@ impl RingConsensus {
 
         let step = match ring.acceptor.accept(ballot, config) {
             Ok(()) => VoteStep::Accepted { ballot, generations: ring.generations_by_slot() },
-            Err(promised) => VoteStep::Rejected(promised),
+            Err(Rejection { promised }) => VoteStep::Rejected(promised),
         };
         out.push(vote(ring, from, step));
     }
@@ -341,7 +342,7 @@ impl RingConsensus {
 
         let Some(ring) = &mut self.ring else { return };
         let Some(generation) = ring.reported_generation(from, generations) else { return };
-        let Some(proposal) = &mut ring.proposal else { return };
+        let Proposer::Running(proposal) = &mut ring.proposer else { return };
         if proposal.ballot == ballot {
             proposal.accept(from.clone(), generation);
         }
@@ -350,7 +351,7 @@ impl RingConsensus {
     fn on_outbid(&mut self, now: Mono, promised: RingBallot) {
         let Some(ring) = &mut self.ring else { return };
         ring.round = ring.round.max(promised.round);
-        if ring.proposal.as_ref().is_some_and(|proposal| proposal.ballot < promised) {
+        if ring.proposer.running().is_some_and(|proposal| proposal.ballot < promised) {
             self.back_off(now);
         }
     }
@@ -358,5 +359,5 @@ impl RingConsensus {
 
 /// The effect that sends a step of the vote on the next config.
 pub(super) fn vote(ring: &RingState, to: &NodeName, step: VoteStep) -> RingEffect {
-    send(to, cancel::message(&ring.config, false, step))
+    send(to, cancel::message(&ring.config, Intent::Other, step))
 }

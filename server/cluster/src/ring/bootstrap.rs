@@ -386,9 +386,8 @@ impl RingConsensus {
         let own_slot = ring.config.member_named(&self.own.name).map(|member| member.slot);
         let consented =
             generations.iter().any(|(slot, generation)| Some(*slot) == own_slot && *generation == self.generation);
-        if consented && matches!(ring.voting_right, VotingRight::Recovering(_)) {
+        if consented && matches!(ring.voting_right, VotingRight::Recovering { .. }) {
             ring.voting_right = VotingRight::Voting { is_permanent: true };
-            ring.recover_at = None;
         }
 
         self.note_generations(generations);

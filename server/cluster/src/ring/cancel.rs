@@ -8,6 +8,13 @@
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig};
 use memring_protocol::ring_message::{RingMessage, VoteStep};
 
+/// Whether the sender of a vote's message proposes to cancel its own leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Intent {
+    CancelLeave,
+    Other,
+}
+
 pub(super) fn is_leaving(config: &RingConfig, name: &NodeName) -> bool {
     config.member_named(name).is_some_and(|member| member.standing == MemberStatus::Leaving)
 }
@@ -23,12 +30,11 @@ pub(super) fn is_allowed(config: &RingConfig, promises: usize) -> bool {
     voters <= usize::from(config.replicas) || (config.replicas > 1 && promises == voters)
 }
 
-/// The message for a step of the vote on the config after `config`. `cancels` means that the sender proposes to cancel
-/// its leave.
-pub(super) fn message(config: &RingConfig, cancels: bool, step: VoteStep) -> RingMessage {
+/// The message for a step of the vote on the config after `config`.
+pub(super) fn message(config: &RingConfig, intent: Intent, step: VoteStep) -> RingMessage {
     let keeps_leaver = |next: &RingConfig| next.members.iter().any(|member| is_leaving(config, &member.name));
     let is_cancellation = match &step {
-        VoteStep::Prepare(_) => cancels,
+        VoteStep::Prepare(_) => intent == Intent::CancelLeave,
         VoteStep::Accept { config: next, .. }
         | VoteStep::Promise { accepted: Some((_, next)), .. }
         | VoteStep::RecoverReply { accepted: Some((_, next)), .. } => keeps_leaver(next),

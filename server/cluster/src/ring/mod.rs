@@ -342,7 +342,7 @@ impl RingConsensus {
         {
             ring.removals.insert(name);
             // Failures of earlier proposals do not count against this one.
-            if !ring.is_proposing() {
+            if ring.proposer.is_idle() {
                 ring.attempts = 0;
             }
         }

@@ -22,7 +22,7 @@ impl RingConsensus {
         } else if let Some(ring) = &mut self.ring {
             ring.stays = true;
             // Promises that were given for another purpose do not prove that their voters know this move.
-            ring.proposal = None;
+            ring.proposer.abandon_running();
         }
 
         self.schedule_proposal(now, out);
@@ -32,7 +32,7 @@ impl RingConsensus {
     /// votes only after it has heard enough of the others.
     pub fn cannot_agree(&self) -> bool {
         let Some(ring) = &self.ring else { return false };
-        ring.is_proposing() && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
+        !ring.proposer.is_idle() && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
     }
 
     /// Continues without these members, under a new ring id and without a vote. The other members follow.

@@ -9,18 +9,61 @@ use memring_protocol::ring_message::RingBallot;
 use super::acceptor::{is_latest_generation, majority};
 use crate::now::Mono;
 
+/// What this node does as a proposer. It makes one attempt at a time.
+pub(super) enum Proposer {
+    Idle,
+    /// It has a move to propose, and begins at this time.
+    Scheduled(Mono),
+    Running(Proposal),
+}
+
+impl Proposer {
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self, Self::Idle)
+    }
+
+    pub(super) fn running(&self) -> Option<&Proposal> {
+        match self {
+            Self::Running(proposal) => Some(proposal),
+            Self::Idle | Self::Scheduled(_) => None,
+        }
+    }
+
+    /// Ends the attempt that is running. One that is only scheduled stays so.
+    pub(super) fn abandon_running(&mut self) {
+        if self.running().is_some() {
+            *self = Self::Idle;
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Mono> {
+        match self {
+            Self::Idle => None,
+            Self::Scheduled(at) => Some(*at),
+            Self::Running(proposal) => Some(proposal.resend_at.min(proposal.give_up_at)),
+        }
+    }
+}
+
 /// One attempt to decide the next config, with one ballot.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Proposal {
     pub(super) ballot: RingBallot,
-    /// What is proposed; `None` in phase 1.
-    pub(super) value: Option<RingConfig>,
+    pub(super) phase: Phase,
     /// When to send again to voters without an answer.
     pub(super) resend_at: Mono,
     /// When to try again with a higher ballot.
     pub(super) give_up_at: Mono,
     promises: LiteMap<NodeName, Vote>,
     accepts: LiteMap<NodeName, Vote>,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(super) enum Phase {
+    /// Phase 1: the proposer collects promises.
+    Prepare,
+    /// Phase 2: it asks the voters to accept this config.
+    Accept(RingConfig),
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -31,12 +74,12 @@ struct Vote {
 
 impl Proposal {
     pub(super) fn new(ballot: RingBallot, resend_at: Mono, give_up_at: Mono) -> Self {
-        Self { ballot, value: None, resend_at, give_up_at, promises: LiteMap::new(), accepts: LiteMap::new() }
+        Self { ballot, phase: Phase::Prepare, resend_at, give_up_at, promises: LiteMap::new(), accepts: LiteMap::new() }
     }
 
     /// Whether it still collects promises.
     pub(super) fn is_in_phase_one(&self) -> bool {
-        self.value.is_none()
+        matches!(self.phase, Phase::Prepare)
     }
 
     /// Records a voter's promise, with the last proposal that it accepted.

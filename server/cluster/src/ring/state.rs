@@ -23,7 +23,7 @@ use memring_protocol::version::Slot;
 use super::acceptor::{Acceptor, VoterRecovery, VotingRight};
 use super::agreement::JoinRequest;
 use super::bootstrap::RingSearch;
-use super::proposal::Proposal;
+use super::proposal::Proposer;
 use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor, zones};
 use crate::loading::LoadingNodes;
 use crate::now::Mono;
@@ -50,11 +50,7 @@ pub(super) struct RingState {
     pub(super) generations: LiteMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
-    /// When to request the other voters' acceptor states again.
-    pub(super) recover_at: Option<Mono>,
-    pub(super) proposal: Option<Proposal>,
-    /// When to propose, if there is a move to propose.
-    pub(super) propose_at: Option<Mono>,
+    pub(super) proposer: Proposer,
     /// How many attempts in a row have failed.
     pub(super) attempts: u32,
     /// The highest Paxos round that this node has seen. Its next proposal uses a higher one.
@@ -92,9 +88,7 @@ impl RingState {
             generations: LiteMap::new(),
             acceptor: Acceptor::default(),
             voting_right: VotingRight::None,
-            recover_at: None,
-            proposal: None,
-            propose_at: None,
+            proposer: Proposer::Idle,
             attempts: 0,
             round: 0,
             joins: LiteMap::new(),
@@ -128,15 +122,13 @@ impl RingState {
         matches!(self.voting_right, VotingRight::Voting { .. })
     }
 
-    /// Whether a proposal is in progress or scheduled.
-    pub(super) fn is_proposing(&self) -> bool {
-        self.proposal.is_some() || self.propose_at.is_some()
-    }
-
     pub(super) fn next_deadline(&self) -> Option<Mono> {
-        let proposal = self.proposal.as_ref().map(|proposal| proposal.resend_at.min(proposal.give_up_at));
         let announcement = self.announcement.as_ref().map(|announcement| announcement.resend_at);
-        [proposal, announcement, self.propose_at, self.recover_at].into_iter().flatten().min()
+        let recovery = match self.voting_right {
+            VotingRight::Recovering { request_at, .. } => Some(request_at),
+            VotingRight::None | VotingRight::Voting { .. } => None,
+        };
+        [self.proposer.next_deadline(), announcement, recovery].into_iter().flatten().min()
     }
 
     pub(super) fn generations_by_slot(&self) -> Generations {
@@ -273,11 +265,8 @@ impl RingConsensus {
         ring.voting_right = match status {
             None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },
-            Some(_) => {
-                // An earlier generation may have voted on this config, so first ask the others what it has promised.
-                ring.recover_at = Some(now);
-                VotingRight::Recovering(VoterRecovery::default())
-            }
+            // An earlier generation may have voted on this config, so first ask the others what it has promised.
+            Some(_) => VotingRight::Recovering { recovery: VoterRecovery::default(), request_at: now },
         };
         self.ring = Some(ring);
 

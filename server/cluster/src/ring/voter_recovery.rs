@@ -24,7 +24,7 @@ impl RingConsensus {
             if name == self.own.name && *known > self.generation {
                 self.generation = known.saturating_add(1);
                 *known = self.generation;
-                ring.proposal = None;
+                ring.proposer.abandon_running();
             }
         }
     }
@@ -32,13 +32,18 @@ impl RingConsensus {
     /// Requests from the other voters what an earlier generation of this node may have promised.
     pub(super) fn tick_voter_recovery(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        if ring.recover_at.is_none_or(|at| now < at) {
-            return;
+        match &mut ring.voting_right {
+            VotingRight::Recovering { request_at, .. } if *request_at <= now => *request_at = now.after(RESEND_PERIOD),
+            _ => return,
         }
-        let VotingRight::Recovering(recovery) = &ring.voting_right else {
-            ring.recover_at = None;
-            return;
-        };
+
+        self.request_acceptor_states(out);
+        self.finish_voter_recovery();
+    }
+
+    fn request_acceptor_states(&self, out: &mut Vec<RingEffect>) {
+        let Some(ring) = &self.ring else { return };
+        let VotingRight::Recovering { recovery, .. } = &ring.voting_right else { return };
 
         let step = VoteStep::Recover { generation: self.generation };
         for voter in ring.voters() {
@@ -46,9 +51,6 @@ impl RingConsensus {
                 out.push(vote(ring, &voter, step.clone()));
             }
         }
-
-        ring.recover_at = Some(now.after(RESEND_PERIOD));
-        self.finish_voter_recovery();
     }
 
     /// Sends this node's acceptor state to a voter that has restarted.
@@ -80,7 +82,7 @@ impl RingConsensus {
 
         let Some(ring) = &mut self.ring else { return };
         let Some(generation) = ring.reported_generation(from, generations) else { return };
-        let VotingRight::Recovering(recovery) = &mut ring.voting_right else { return };
+        let VotingRight::Recovering { recovery, .. } = &mut ring.voting_right else { return };
 
         recovery.record(from.clone(), VoterReply { generation, acceptor });
         self.finish_voter_recovery();
@@ -90,12 +92,11 @@ impl RingConsensus {
     fn finish_voter_recovery(&mut self) {
         let Some(ring) = &mut self.ring else { return };
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
-        let VotingRight::Recovering(recovery) = &ring.voting_right else { return };
+        let VotingRight::Recovering { recovery, .. } = &ring.voting_right else { return };
         let Some(acceptor) = recovery.recovered_state(&others, &ring.generations) else { return };
         debug_assert_eq!(ring.acceptor, Acceptor::default(), "a voter promises nothing before it has recovered");
 
         ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };
         ring.acceptor = acceptor;
-        ring.recover_at = None;
     }
 }
