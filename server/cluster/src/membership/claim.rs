@@ -23,7 +23,7 @@ use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 
 use super::roster::HEARD_WITHIN;
 use super::timers::TimerKind;
-use super::{Membership, MembershipEffect};
+use super::{Membership, MembershipEffect, Participation};
 use crate::now::Mono;
 
 /// How long a process must be silent before another one takes its name.
@@ -67,6 +67,13 @@ pub(super) struct NameClaim {
 struct NameConflict {
     holder: NodeId,
     queries: u32,
+}
+
+/// How far a process is with its name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum NameStatus {
+    Claimed,
+    Held,
 }
 
 impl NameClaim {
@@ -152,7 +159,7 @@ impl Membership {
             // An established host would know a holder. A newcomer may not, so more hosts get time to answer.
             None if !flags.has(PacketFlags::RECENTLY_STARTED) => self.acquire_name(now, out),
             None if is_first => {
-                self.timers.arm(TimerKind::Claim, now.after(NEWCOMERS_WAIT), None);
+                self.timers.arm(TimerKind::Claim, now.after(NEWCOMERS_WAIT));
                 self.greet(now, out);
             }
             None => {}
@@ -205,7 +212,7 @@ impl Membership {
             self.send(peer, &Packet::Hello(self.me.clone()), out);
         }
 
-        self.timers.arm(TimerKind::Claim, now.after(QUERY_PERIOD), None);
+        self.timers.arm(TimerKind::Claim, now.after(QUERY_PERIOD));
     }
 
     /// Handles the claim timer: queries the holder again, or acquires the name.
@@ -233,13 +240,16 @@ impl Membership {
             return;
         }
 
-        let is_later = other.win_addr_conflict(&self.me);
-        // A process that holds the name beats one that only claims it. Of two that hold it, the later one wins.
-        let other_wins = match (self.claim.is_held(), flags.has(PacketFlags::CHECKING_NAME)) {
-            (true, is_claiming) => !is_claiming && is_later,
-            // If two processes claim the name at the same time, the one that started first wins.
-            (false, true) => !is_later,
-            (false, false) => true,
+        let own_status = if self.claim.is_held() { NameStatus::Held } else { NameStatus::Claimed };
+        let other_status = if flags.has(PacketFlags::CHECKING_NAME) { NameStatus::Claimed } else { NameStatus::Held };
+        let is_other_later = other.win_addr_conflict(&self.me);
+
+        // A process that holds the name beats one that only claims it. Of two holders the later one wins, and of two
+        // claimants the one that started first.
+        let other_wins = match (own_status, other_status) {
+            (NameStatus::Held, NameStatus::Held) => is_other_later,
+            (NameStatus::Claimed, NameStatus::Claimed) => !is_other_later,
+            _ => other_status == NameStatus::Held,
         };
         if !other_wins {
             return;
@@ -287,8 +297,7 @@ impl Membership {
 
     /// Gives the name up to another process. This one no longer receives or sends.
     fn yield_name(&mut self, to: &NodeId, out: &mut Vec<MembershipEffect>) {
-        // A node with a `goodbye` has left. This one is empty, because a goodbye would be taken for the other process.
-        self.goodbye = Some(Vec::new());
+        self.participation = Participation::NameLost;
         self.timers.clear();
         out.push(MembershipEffect::NameLost { to: to.clone(), had_name: self.claim.is_held() });
     }

@@ -12,7 +12,7 @@ use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 use super::discovery::{JoinKind, JoinList};
 use super::foca_hooks::FocaOutput;
 use super::timers::TimerKind;
-use super::{Membership, MembershipEffect};
+use super::{Membership, MembershipEffect, PacketOutcome};
 use crate::now::Mono;
 
 impl Membership {
@@ -60,7 +60,7 @@ impl Membership {
         }
 
         let period = if self.is_active { self.config.greet_period_with_peers } else { self.config.greet_period };
-        self.timers.arm(TimerKind::Greet, now.after(period), None);
+        self.timers.arm(TimerKind::Greet, now.after(period));
     }
 
     /// The join addresses without a live peer. While foca is inactive it sends nothing, so the node then greets every
@@ -86,7 +86,7 @@ impl Membership {
     pub(super) fn set_active(&mut self, now: Mono, is_active: bool) {
         self.is_active = is_active;
         if !is_active {
-            self.timers.arm(TimerKind::Greet, now.after(self.config.greet_period), None);
+            self.timers.arm(TimerKind::Greet, now.after(self.config.greet_period));
         }
     }
 
@@ -96,17 +96,17 @@ impl Membership {
         }
     }
 
-    /// Answers with a `Welcome`. Like the other packet handlers, this returns false if the packet counts as refused.
+    /// Answers with a `Welcome`.
     pub(super) fn on_hello(
         &mut self,
         now: Mono,
         from: SocketAddr,
         greeter: &NodeId,
         out: &mut Vec<MembershipEffect>,
-    ) -> bool {
+    ) -> PacketOutcome {
         if *greeter == self.me {
             self.on_echo(now, out);
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         let (known_as, holder_flags) = if greeter.name == self.me.name {
@@ -130,7 +130,7 @@ impl Membership {
         if !self.claim.is_held() && greeter.name != self.me.name {
             self.on_contact_before_claim(greeter.peer, out);
         }
-        true
+        PacketOutcome::Accepted
     }
 
     /// Checks who has this node's name according to `host`, and joins the host if this node holds the name.
@@ -141,20 +141,20 @@ impl Membership {
         known_as: Option<NodeId>,
         flags: PacketFlags,
         out: &mut Vec<MembershipEffect>,
-    ) -> bool {
+    ) -> PacketOutcome {
         if host.name == self.me.name {
             self.on_duplicate_name(now, &host, flags, out);
-            return true;
+            return PacketOutcome::Accepted;
         }
         if self.refuse_replaced(now, &host, out) {
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         self.roster.lock().note_heard(now, &host);
         let holder = known_as.filter(|holder| holder.name == self.me.name);
         if !self.claim.is_held() {
             self.on_claim_reply(now, &host, holder.as_ref(), flags, out);
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         if let Some(holder) = &holder {
@@ -162,26 +162,26 @@ impl Membership {
         }
         if self.has_left() {
             // This node has just lost its name.
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         self.join_host(now, host, out)
     }
 
     /// Announces this node to one that has answered, unless both are already in one cluster.
-    pub(super) fn join_host(&mut self, now: Mono, host: NodeId, out: &mut Vec<MembershipEffect>) -> bool {
+    pub(super) fn join_host(&mut self, now: Mono, host: NodeId, out: &mut Vec<MembershipEffect>) -> PacketOutcome {
         let is_known = {
             let roster = self.roster.lock();
             roster.is_active(&host.name) && roster.id_of(&host.name) == Some(&host)
         };
         if is_known && self.is_active {
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         let mut output = FocaOutput::default();
-        let is_accepted = self.foca.announce(host, &mut output).is_ok();
+        let result = self.foca.announce(host, &mut output);
         self.apply_foca_output(now, output, out);
-        is_accepted
+        PacketOutcome::of_foca(&result)
     }
 
     /// Takes a later generation than `earlier`, a previous process at this address. If its clock was ahead, its

@@ -30,18 +30,22 @@ pub(super) struct RingIdentity {
     tag: RingTag,
     /// The ring's earlier id, if it has continued under a new one after a forced removal.
     predecessor: Option<RingId>,
-    config: Option<Arc<RingConfig>>,
-    /// Set until the config arrives.
-    chosen: Option<RingChoice>,
+    stage: JoinStage,
     /// The other rings whose first packet has been logged.
     logged: BTreeSet<RingId>,
 }
 
-/// Through which member this node has chosen its ring, and when.
-#[derive(Clone, Copy, Debug)]
-struct RingChoice {
-    member: SocketAddr,
-    at: Mono,
+/// How far this node is with finding its ring.
+#[derive(Debug, Default)]
+enum JoinStage {
+    #[default]
+    Searching,
+    /// It has chosen a ring through this member, and waits for the config.
+    Chosen {
+        member: SocketAddr,
+        at: Mono,
+    },
+    Adopted(Arc<RingConfig>),
 }
 
 impl RingIdentity {
@@ -54,49 +58,53 @@ impl RingIdentity {
     }
 
     pub(super) fn ring_config(&self) -> Option<&RingConfig> {
-        self.config.as_deref()
+        match &self.stage {
+            JoinStage::Adopted(config) => Some(config),
+            JoinStage::Searching | JoinStage::Chosen { .. } => None,
+        }
     }
 
     /// The member to greet until the config arrives.
     pub(super) fn chosen_member(&self) -> Option<SocketAddr> {
-        self.chosen.map(|choice| choice.member)
+        match self.stage {
+            JoinStage::Chosen { member, .. } => Some(member),
+            JoinStage::Searching | JoinStage::Adopted(_) => None,
+        }
     }
 
     /// Tags packets with the ring of the config that this node has adopted. `None` ends that, but keeps a chosen ring.
     pub(super) fn follow_config(&mut self, config: Option<&Arc<RingConfig>>) {
         match config {
-            Some(config) if self.config.as_ref().is_some_and(|known| Arc::ptr_eq(known, config)) => {}
+            Some(config) if matches!(&self.stage, JoinStage::Adopted(known) if Arc::ptr_eq(known, config)) => {}
             Some(config) => {
                 if self.tag.ring != Some(config.ring_id) {
                     self.predecessor = self.tag.ring.replace(config.ring_id);
                 }
-                self.config = Some(Arc::clone(config));
-                self.chosen = None;
+                self.stage = JoinStage::Adopted(Arc::clone(config));
             }
-            None if self.config.is_some() => self.reset_ring(None),
+            None if self.ring_config().is_some() => self.forget_ring(),
             None => {}
         }
     }
 
     /// Chooses a ring whose config this node does not have yet.
     pub(super) fn choose_ring(&mut self, now: Mono, ring: RingId, member: SocketAddr) {
-        self.reset_ring(Some(ring));
-        self.chosen = Some(RingChoice { member, at: now });
+        self.forget_ring();
+        self.tag.ring = Some(ring);
+        self.stage = JoinStage::Chosen { member, at: now };
     }
 
     /// Gives up a chosen ring whose config has not arrived.
     pub(super) fn expire_choice(&mut self, now: Mono) {
-        if self.chosen.is_some_and(|choice| now.since(choice.at) >= CONFIG_TIMEOUT) {
-            debug_assert!(self.config.is_none(), "a ring whose config has arrived does not expire");
-            self.reset_ring(None);
+        if matches!(self.stage, JoinStage::Chosen { at, .. } if now.since(at) >= CONFIG_TIMEOUT) {
+            self.forget_ring();
         }
     }
 
-    fn reset_ring(&mut self, ring: Option<RingId>) {
-        self.tag = RingTag { ring, has_writes: false };
+    fn forget_ring(&mut self) {
+        self.tag = RingTag { ring: None, has_writes: false };
         self.predecessor = None;
-        self.config = None;
-        self.chosen = None;
+        self.stage = JoinStage::Searching;
     }
 
     pub(super) fn note_writes(&mut self, has_writes: bool) {

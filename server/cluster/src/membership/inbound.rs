@@ -1,6 +1,4 @@
 //! Handles incoming gossip packets: checks their [`RingTag`], and filters what reaches foca.
-//!
-//! The handlers return false if the packet counts as refused.
 
 use std::net::SocketAddr;
 
@@ -12,8 +10,16 @@ use super::foca_hooks::FocaOutput;
 use super::identity::PeerRelease;
 use super::oversize::truncate;
 use super::timers::TimerKind;
-use super::{MEMBERS_MAX, Membership, MembershipEffect};
+use super::{MEMBERS_MAX, Membership, MembershipEffect, PacketOutcome};
 use crate::now::Mono;
+
+/// What is left to do with a tagged packet.
+enum RingFilter {
+    /// Nothing: it is of or about another ring.
+    Handled,
+    /// It is part of this ring's gossip.
+    Passed,
+}
 
 impl Membership {
     /// Handles a gossip packet.
@@ -29,20 +35,14 @@ impl Membership {
             return;
         };
 
-        let sender = match &packet {
-            Packet::Gossip(body) => GossipSummary::sender_of(body).ok(),
-            Packet::Hello(from) | Packet::Welcome { from, .. } => Some(from.clone()),
-            _ => None,
-        };
+        let sender = sender_of(&packet);
         let release = match Envelope::origin(bytes) {
             // It is meant for earlier releases only.
             PacketOrigin::Fallback => return,
-            PacketOrigin::Tagged(tag) => {
-                if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) {
-                    return;
-                }
-                PeerRelease::WithTags
-            }
+            PacketOrigin::Tagged(tag) => match self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) {
+                RingFilter::Handled => return,
+                RingFilter::Passed => PeerRelease::WithTags,
+            },
             PacketOrigin::EarlierRelease => PeerRelease::WithoutTags,
         };
         self.releases.note_release(from, release);
@@ -54,24 +54,39 @@ impl Membership {
             out.extend(changed.map(|(id, state)| MembershipEffect::Changed(id, state)));
         }
 
-        let is_accepted = match packet {
+        if self.on_passed_packet(now, from, packet, PacketFlags::of(bytes), out) == PacketOutcome::Refused {
+            self.packets_refused += 1;
+        }
+
+        // This comes last, because an update about a member resets what is known of its release.
+        self.releases.note_release(sender.map_or(from, |sender| sender.peer), release);
+    }
+
+    /// Handles a packet that has passed the filter for other rings, or has no tag.
+    fn on_passed_packet(
+        &mut self,
+        now: Mono,
+        from: SocketAddr,
+        packet: Packet<'_>,
+        flags: PacketFlags,
+        out: &mut Vec<MembershipEffect>,
+    ) -> PacketOutcome {
+        match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
             Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
             Packet::Welcome { from, known_as } => {
                 self.roster.lock().note_heard(now, &from);
-                self.on_welcome(now, from, known_as, PacketFlags::of(bytes), out)
+                self.on_welcome(now, from, known_as, flags, out)
             }
             Packet::Suspicion { of, incarnation } => self.on_suspicion(now, of, incarnation, out),
             // These are valid only with a tag.
-            Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
-        };
-
-        // This comes last, because an update about a member resets what is known of its release.
-        self.releases.note_release(sender.map_or(from, |sender| sender.peer), release);
-        self.packets_refused += u64::from(!is_accepted);
+            Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => {
+                PacketOutcome::Refused
+            }
+        }
     }
 
-    /// Handles packets of or about other rings. Returns true if the packet is left for the caller to handle.
+    /// Handles packets of or about other rings.
     fn filter_by_ring(
         &mut self,
         now: Mono,
@@ -80,7 +95,7 @@ impl Membership {
         packet: &Packet<'_>,
         sender: Option<&NodeId>,
         out: &mut Vec<MembershipEffect>,
-    ) -> bool {
+    ) -> RingFilter {
         let is_own_ring = self.identity.accepts_tag(tag);
         self.identity.note_writes(is_own_ring && tag.has_writes);
 
@@ -93,50 +108,50 @@ impl Membership {
             (Packet::Dissolved(notice), _) => self.on_dissolved(tag, notice, out),
             (Packet::Reaches(ring), _) if is_own_ring => self.on_reaches(now, *ring),
             // This node's own greeting may be older than its choice of a ring.
-            _ if is_own_ring || sender == Some(&self.me) => return true,
+            _ if is_own_ring || sender == Some(&self.me) => return RingFilter::Passed,
             (_, Some(sender)) => self.on_foreign(now, tag, sender, out),
             (_, None) => {}
         }
-        false
+        RingFilter::Handled
     }
 
     /// Passes one of foca's own packets to it, unless this node's name or the sender's is in doubt.
-    fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
-        let Ok(summary) = GossipSummary::parse(body) else { return false };
-        let Ok(body) = truncate(body) else { return false };
+    fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> PacketOutcome {
+        let Ok(summary) = GossipSummary::parse(body) else { return PacketOutcome::Refused };
+        let Ok(body) = truncate(body) else { return PacketOutcome::Refused };
         self.packet_loss.on_received(&summary.sender, &body);
 
         if !self.claim.is_held() {
             self.on_contact_before_claim(summary.sender.peer, out);
-            return true;
+            return PacketOutcome::Accepted;
         }
         if self.refuse_replaced(now, &summary.sender, out) {
-            return true;
+            return PacketOutcome::Accepted;
         }
         if let Some(rival) = later_rival(&self.me, &summary.mentioned) {
             // Keep the packet from foca, which would report to everyone that the rival has failed.
             self.start_conflict(now, rival, out);
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         if !self.has_capacity_for(&summary) {
-            return false;
+            return PacketOutcome::Refused;
         }
         if summary.declares_failed {
             if self.has_just_renewed(now) {
-                return true;
+                return PacketOutcome::Accepted;
             }
             // An earlier release does not name the process that replaced this one, so query it.
             self.send_hello(summary.sender.peer, out);
         }
 
         let mut output = FocaOutput::default();
-        let is_accepted = self.foca.handle_data(&body, &mut output).is_ok();
+        let result = self.foca.handle_data(&body, &mut output);
         self.repeat_missed_failures(now, &mut output);
         self.apply_foca_output(now, output, out);
 
         self.note_sender_alive(now, summary.sender, summary.incarnation, out);
-        is_accepted
+        PacketOutcome::of_foca(&result)
     }
 
     fn note_sender_alive(&mut self, now: Mono, sender: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) {
@@ -167,16 +182,31 @@ impl Membership {
     }
 
     /// Lets foca know that this node is suspected, so that it refutes that.
-    fn on_suspicion(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
+    fn on_suspicion(
+        &mut self,
+        now: Mono,
+        of: NodeId,
+        incarnation: u16,
+        out: &mut Vec<MembershipEffect>,
+    ) -> PacketOutcome {
         if of != *self.me() {
             // The suspicion may be about an earlier generation.
-            return true;
+            return PacketOutcome::Accepted;
         }
 
         let mut output = FocaOutput::default();
         let suspected = Member::new(of, incarnation, State::Suspect);
-        let is_accepted = self.foca.apply_many([suspected].into_iter(), true, &mut output).is_ok();
+        let result = self.apply_and_gossip(suspected, &mut output);
         self.apply_foca_output(now, output, out);
-        is_accepted
+        PacketOutcome::of_foca(&result)
+    }
+}
+
+/// The sender, if the packet is of a kind that all releases have and that names one.
+fn sender_of(packet: &Packet<'_>) -> Option<NodeId> {
+    match packet {
+        Packet::Gossip(body) => GossipSummary::sender_of(body).ok(),
+        Packet::Hello(from) | Packet::Welcome { from, .. } => Some(from.clone()),
+        _ => None,
     }
 }

@@ -47,7 +47,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use foca::{Foca, State};
+use foca::{Foca, Member, State};
 use memring_protocol::gossip::{Envelope, GossipCodec, LoadingNotice, NodeId, Packet, PacketFlags, Rumour};
 use memring_protocol::ring::{MemberState, NodeName, RingId};
 use memring_protocol::version::SLOTS_MAX;
@@ -122,6 +122,31 @@ pub enum MembershipEffect {
     Merge(RingMerge),
 }
 
+/// Whether a node takes part in gossip. One that no longer does ignores all packets, because any reply would make it
+/// count as alive again.
+enum Participation {
+    Running,
+    /// It has said goodbye with these packets, which it can send again.
+    Left {
+        last_packets: Vec<MembershipEffect>,
+    },
+    /// It has given up its name. It sends no goodbye, which would be taken for the other process's.
+    NameLost,
+}
+
+/// Whether a packet counts in [`Membership::packets_refused`]. One that is valid but ignored does not.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum PacketOutcome {
+    Accepted,
+    Refused,
+}
+
+impl PacketOutcome {
+    fn of_foca(result: &Result<(), foca::Error>) -> Self {
+        if result.is_ok() { Self::Accepted } else { Self::Refused }
+    }
+}
+
 /// The membership state machine of one node.
 pub struct Membership {
     foca: Foca<NodeId, GossipCodec, StdRng, RumourHandler>,
@@ -146,9 +171,7 @@ pub struct Membership {
     me: NodeId,
     /// When this node last took a new generation.
     renewed_at: Option<Mono>,
-    /// The last packets of a node that has left. From then on it ignores all packets, because any reply would make it
-    /// count as alive again.
-    goodbye: Option<Vec<MembershipEffect>>,
+    participation: Participation,
     packets_refused: u64,
     packet_loss: PacketLoss,
 }
@@ -185,7 +208,7 @@ impl Membership {
             is_active: false,
             me: id,
             renewed_at: None,
-            goodbye: None,
+            participation: Participation::Running,
             packets_refused: 0,
             packet_loss: PacketLoss::default(),
         }
@@ -253,10 +276,12 @@ impl Membership {
     /// longer receives or sends. Call it again to resend the last packets, which may get lost.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         if !self.has_left() {
-            self.goodbye = Some(self.leave_foca(now));
+            self.participation = Participation::Left { last_packets: self.leave_foca(now) };
             self.timers.clear();
         }
-        out.extend(self.goodbye.iter().flatten().cloned());
+        if let Participation::Left { last_packets } = &self.participation {
+            out.extend(last_packets.iter().cloned());
+        }
     }
 
     /// Has foca leave the cluster, and returns its last packets, which carry the goodbye.
@@ -302,7 +327,7 @@ impl Membership {
 
     /// Whether this node has said goodbye or lost its name.
     fn has_left(&self) -> bool {
-        self.goodbye.is_some()
+        !matches!(self.participation, Participation::Running)
     }
 
     /// The addresses of the members that are alive or merely suspected.
@@ -337,6 +362,12 @@ impl Membership {
             self.forget(now, &name, out);
         }
         self.arm_forget();
+    }
+
+    /// Has foca apply a member's state, and gossip it if it is news.
+    fn apply_and_gossip(&mut self, member: Member<NodeId>, output: &mut FocaOutput) -> Result<(), foca::Error> {
+        let should_gossip = true;
+        self.foca.apply_many([member].into_iter(), should_gossip, output)
     }
 
     /// Sets foca's timers, and sends its packets.
@@ -381,7 +412,7 @@ impl Membership {
         let Some(kind) = TimerKind::of(&timer) else { return };
         match kind {
             TimerKind::Verdict(_) => self.suspect(kind, at, timer),
-            _ => self.timers.arm(kind, at, Some(timer)),
+            _ => self.timers.arm_with(kind, at, timer),
         }
     }
 
@@ -419,7 +450,7 @@ impl Membership {
     fn arm_forget(&mut self) {
         let oldest = self.roster.lock().down().map(|(_, since)| since).min();
         match oldest {
-            Some(since) => self.timers.arm(TimerKind::Forget, since.after(self.config.forget_after), None),
+            Some(since) => self.timers.arm(TimerKind::Forget, since.after(self.config.forget_after)),
             None => self.timers.disarm(&TimerKind::Forget),
         }
     }

@@ -186,7 +186,7 @@ impl Membership {
         self.send_reach_notices(&live, out);
 
         let period = if self.identity.ring_tag().ring.is_none() { SEARCH_PERIOD } else { WATCH_PERIOD };
-        self.timers.arm(TimerKind::ProbeJoin, now.after(period), None);
+        self.timers.arm(TimerKind::ProbeJoin, now.after(period));
     }
 
     /// Notifies the next few of the `live` members if `--join` has led to another ring for [`MERGE_AFTER`], because
@@ -278,7 +278,7 @@ impl Membership {
         self.discovery.note_answer(now, tag, probe.clone());
         let Some(answer) = self.discovery.answer_at(probe.via) else { return };
         if self.timers.armed(&TimerKind::ProbeJoin).is_none() {
-            self.timers.arm(TimerKind::ProbeJoin, now.after(SEARCH_PERIOD), None);
+            self.timers.arm(TimerKind::ProbeJoin, now.after(SEARCH_PERIOD));
         }
 
         let is_trusted = self.discovery.is_trusted(answer);

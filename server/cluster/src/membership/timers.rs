@@ -83,7 +83,21 @@ pub(super) struct MembershipTimers {
 
 impl MembershipTimers {
     /// Sets the timer of a kind, replacing any earlier one.
-    pub(super) fn arm(&mut self, kind: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
+    pub(super) fn arm(&mut self, kind: TimerKind, at: Mono) {
+        self.insert(kind, at, None);
+    }
+
+    /// Like `arm`, for a timer that is passed to foca when it is due.
+    pub(super) fn arm_with(&mut self, kind: TimerKind, at: Mono, timer: foca::Timer<NodeId>) {
+        self.insert(kind, at, Some(timer));
+    }
+
+    /// Sets a timer that was due again, for a later time.
+    pub(super) fn postpone(&mut self, due: DueTimer, until: Mono) {
+        self.insert(due.kind, until, due.timer);
+    }
+
+    fn insert(&mut self, kind: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
         self.disarm(&kind);
 
         self.armed_ever += 1;

@@ -33,7 +33,7 @@ impl Membership {
         let suspected = Member::new(member_id.clone(), incarnation, State::Suspect);
         let mut output = FocaOutput::default();
         // This fails only if packets are too small for an identity.
-        let _ = self.foca.apply_many([suspected].into_iter(), true, &mut output);
+        let _ = self.apply_and_gossip(suspected, &mut output);
 
         let verdict = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
         output.timers.push((self.config.suspect_after, verdict));
@@ -58,7 +58,7 @@ impl Membership {
             Some(earlier) if earlier.timer.as_ref() == Some(&timer) => earlier.deadline(),
             _ => at,
         };
-        self.timers.arm(kind, deadline, Some(timer));
+        self.timers.arm_with(kind, deadline, timer);
     }
 
     /// Gossips a failure again if a member has missed it, for example during a network partition. That member would
@@ -68,7 +68,7 @@ impl Membership {
         for (id, incarnation) in missed {
             // foca gossips only changes, so it must forget the member first. Neither call fails for a known identity.
             let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut *output);
-            let _ = self.foca.apply_many([Member::new(id, incarnation, State::Down)].into_iter(), true, &mut *output);
+            let _ = self.apply_and_gossip(Member::new(id, incarnation, State::Down), output);
         }
     }
 
@@ -84,11 +84,11 @@ impl Membership {
 
         if now.since(due.at) > self.config.probe_rtt {
             // This node was paused, and the suspect's refutation may be waiting in the socket. Decide later.
-            self.timers.arm(due.kind, now.after(self.config.probe_period), due.timer);
+            self.timers.postpone(due, now.after(self.config.probe_period));
         } else if has_failed {
             self.fire_foca_timer(now, due, out);
         } else {
-            self.timers.arm(due.kind, now.after(self.config.recheck_after), due.timer);
+            self.timers.postpone(due, now.after(self.config.recheck_after));
         }
     }
 }
