@@ -39,6 +39,17 @@ pub(super) struct HintBatch {
     pub(super) damage: Option<SegmentError>,
 }
 
+/// The listing of the files that exist at the start. No segment can get a number before it is done.
+#[derive(PartialEq, Eq, Debug, Default)]
+enum Listing {
+    #[default]
+    NotRequested,
+    Requested,
+    Done {
+        next_id: SegmentId,
+    },
+}
+
 /// The segments of all targets, and the disk operations in flight.
 #[derive(Debug, Default)]
 pub(super) struct HintLog {
@@ -47,9 +58,7 @@ pub(super) struct HintLog {
     bytes: u64,
     /// The bytes of the hints that wait for writing.
     unwritten_bytes: usize,
-    has_requested_list: bool,
-    /// The number of the next segment, once the present ones are known.
-    next_id: Option<SegmentId>,
+    listing: Listing,
     /// The files that an earlier run has left (*inherited* segments). They are scanned for damage, one at a time.
     unscanned: VecDeque<SegmentId>,
     scanning: bool,
@@ -115,8 +124,8 @@ impl HintLog {
         debug_assert!(!self.targets.is_empty() || self.unwritten_bytes == 0, "all unwritten bytes belong to a target");
 
         let mut calls = Vec::new();
-        if !self.has_requested_list {
-            self.has_requested_list = true;
+        if self.listing == Listing::NotRequested {
+            self.listing = Listing::Requested;
             calls.push(HintDiskCall::List);
         }
         if !self.scanning
@@ -182,7 +191,7 @@ impl HintLog {
     }
 
     fn start_writes(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<HintDiskCall>) {
-        let Some(next_id) = &mut self.next_id else { return };
+        let Listing::Done { next_id } = &mut self.listing else { return };
 
         for (slot, log) in &mut self.targets {
             let Some(member) = config.member(*slot) else { continue };
@@ -217,13 +226,13 @@ impl HintLog {
         for slot in readable {
             let Some(log) = self.targets.get_mut(slot).filter(|log| log.reading.is_none()) else { continue };
             let writing = log.writing_to();
-            let Some((id, segment)) = log.segments.iter_mut().find(|(_, segment)| !segment.is_read) else { continue };
+            let Some((id, segment)) = log.segments.iter_mut().find(|(_, segment)| !segment.is_read()) else { continue };
             if writing == Some(*id) {
                 continue;
             }
 
             // A segment is never written after its first read.
-            segment.open = false;
+            segment.close();
             log.reading = Some(*id);
             let length = (segment.records_end - segment.read_to).min(READ_BYTES as u64) as usize;
             calls.push(HintDiskCall::Read(*id, segment.read_to, length));
@@ -232,7 +241,7 @@ impl HintLog {
 
     pub(super) fn on_listed(&mut self, segments: Vec<(SegmentId, u64)>) {
         let last = segments.iter().map(|(id, _)| id.0).max();
-        self.next_id = Some(SegmentId(last.map_or(1, |last| last.saturating_add(1))));
+        self.listing = Listing::Done { next_id: SegmentId(last.map_or(1, |last| last.saturating_add(1))) };
         self.bytes += segments.iter().map(|(_, bytes)| bytes).sum::<u64>();
         self.unscanned = segments.iter().map(|(id, _)| *id).collect();
         self.unscanned_bytes = segments.into_iter().collect();
@@ -281,7 +290,7 @@ impl HintLog {
             if let Some(header) = write.new_header {
                 self.removals.push((id, header.bytes));
             } else if let Some(segment) = log.segments.get_mut(&id) {
-                segment.open = false;
+                segment.close();
             }
             return;
         }
@@ -337,7 +346,7 @@ impl HintLog {
     /// Removes a segment if all its hints are delivered.
     fn drop_delivered(&mut self, target: Slot, id: SegmentId) {
         let Some(log) = self.targets.get_mut(&target) else { return };
-        if log.segments.get(&id).is_some_and(|segment| segment.is_read && segment.in_memory == 0) {
+        if log.segments.get(&id).is_some_and(|segment| segment.is_read() && segment.in_memory == 0) {
             let bytes = log.segments.remove(&id).map_or(0, |segment| segment.file_bytes);
             self.removals.push((id, bytes));
         }

@@ -16,14 +16,23 @@ use super::segment::{
 /// How long a segment is written to, so that its hints are of similar age.
 const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 
+/// A segment goes through these stages in order, so it is never written after its first read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum SegmentStage {
+    /// More may be written to it.
+    Open,
+    Closed,
+    /// Everything readable has been read.
+    Read,
+}
+
 /// How far a segment has been written, read and delivered.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct HintSegment {
     pub(super) created: UnixMillis,
     pub(super) records_end: u64,
     pub(super) file_bytes: u64,
-    /// Whether more may be written to it.
-    pub(super) open: bool,
+    stage: SegmentStage,
     /// Whether an earlier run of this node wrote it.
     pub(super) inherited: bool,
     pub(super) partitions: PartitionSet,
@@ -31,8 +40,6 @@ pub(super) struct HintSegment {
     pub(super) undelivered: u64,
     /// Where the next read begins.
     pub(super) read_to: u64,
-    /// Whether everything readable has been read.
-    pub(super) is_read: bool,
     /// The number of undelivered hints that have been read into memory.
     pub(super) in_memory: u64,
 }
@@ -43,9 +50,12 @@ impl HintSegment {
             created: header.created,
             records_end: header.bytes,
             file_bytes: header.bytes,
+            stage: SegmentStage::Open,
+            inherited: false,
+            partitions: PartitionSet::default(),
+            undelivered: 0,
             read_to: header.bytes,
-            open: true,
-            ..Self::default()
+            in_memory: 0,
         }
     }
 
@@ -54,19 +64,30 @@ impl HintSegment {
             created: summary.header.created,
             records_end: summary.records_end,
             file_bytes: summary.file_bytes,
-            open: false,
+            stage: SegmentStage::Closed,
             inherited: true,
             partitions: summary.partitions,
             undelivered: summary.hints,
             read_to: summary.records_start,
-            is_read: false,
             in_memory: 0,
+        }
+    }
+
+    /// Whether everything readable has been read.
+    pub(super) fn is_read(&self) -> bool {
+        self.stage == SegmentStage::Read
+    }
+
+    /// Lets no further write begin.
+    pub(super) fn close(&mut self) {
+        if self.stage == SegmentStage::Open {
+            self.stage = SegmentStage::Closed;
         }
     }
 
     /// Counts the records of a write that has succeeded.
     pub(super) fn on_appended(&mut self, write: &PendingWrite) {
-        debug_assert!(self.open && !self.is_read, "a segment is never written after its first read");
+        debug_assert_eq!(self.stage, SegmentStage::Open, "a segment is never written after its first read");
 
         self.records_end += write.bytes as u64;
         self.file_bytes += write.bytes as u64;
@@ -90,7 +111,9 @@ impl HintSegment {
         // A read may end within a record, and the next one continues there. Without progress, the file is damaged.
         let is_complete = self.read_to == self.records_end;
         let is_damaged = !is_complete && (parse_record(rest) == ParsedRecord::Corrupt || self.read_to == start);
-        self.is_read = is_complete || is_damaged;
+        if is_complete || is_damaged {
+            self.stage = SegmentStage::Read;
+        }
         if !is_damaged {
             return None;
         }
@@ -151,14 +174,14 @@ impl TargetLog {
         let (id, last) = self.segments.last_key_value()?;
         let is_young = u128::from(now.0.saturating_sub(last.created.0)) < SEGMENT_OPEN_TIME.as_millis();
         let has_capacity = last.records_end + bytes as u64 <= SEGMENT_BYTES_MAX as u64;
-        (last.open && is_young && has_capacity).then_some(*id)
+        (last.stage == SegmentStage::Open && is_young && has_capacity).then_some(*id)
     }
 
     /// Whether unread hints of this partition exist.
     pub(super) fn has_any(&self, partition: Partition) -> bool {
         self.unwritten.partitions.contains(partition)
             || self.writing.as_ref().is_some_and(|writing| writing.partitions.contains(partition))
-            || self.segments.values().any(|segment| !segment.is_read && segment.partitions.contains(partition))
+            || self.segments.values().any(|segment| !segment.is_read() && segment.partitions.contains(partition))
     }
 
     /// The number of hints that are not delivered.
