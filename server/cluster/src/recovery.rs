@@ -33,13 +33,14 @@ use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchedPartition, Refusal};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Version};
 
+pub use self::last_entries::RequesterCopy;
 use self::partition_map::PartitionMap;
 pub use self::progress::{AttemptWatch, SourceStatus};
 use self::progress::{PartitionRecovery, RecoverySource, Transfer};
 pub use self::stream::FetchStream;
 use self::stream::StreamState;
 use super::quorum::Slots;
-use super::saved_copies::SavedCopyQuorum;
+use super::saved_copies::{AcknowledgedBy, SavedCopyQuorum};
 use super::voucher::{Vouchers, vouchers_needed, vouchers_to_copy};
 use crate::now::Mono;
 
@@ -433,30 +434,34 @@ impl Recovery {
     }
 
     /// Whether this copy must be emptied: too few sources will confirm it, or the others may have continued without it.
-    /// `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
     pub fn is_uncovered(
         &self,
         partition: Partition,
-        single_copies: bool,
+        acknowledged_by: AcknowledgedBy,
         status: impl Fn(Slot) -> SourceStatus,
     ) -> bool {
-        self.pending.get(partition).is_some_and(|progress| progress.is_uncovered(single_copies, &status))
+        self.pending.get(partition).is_some_and(|progress| progress.is_uncovered(acknowledged_by, &status))
     }
 
     /// Whether enough sources have sent a pending partition.
-    pub fn is_fetched(&self, partition: Partition, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> bool {
-        self.pending.get(partition).is_some_and(|progress| progress.completion(single_copies, &status).is_some())
+    pub fn is_fetched(
+        &self,
+        partition: Partition,
+        acknowledged_by: AcknowledgedBy,
+        status: impl Fn(Slot) -> SourceStatus,
+    ) -> bool {
+        self.pending.get(partition).is_some_and(|progress| progress.completion(acknowledged_by, &status).is_some())
     }
 
     /// Describes a complete copy, unless it is suspended. It stays pending until [`Recovery::finish`].
     pub fn recovered(
         &self,
         partition: Partition,
-        single_copies: bool,
+        acknowledged_by: AcknowledgedBy,
         status: impl Fn(Slot) -> SourceStatus,
     ) -> Option<RecoveredPartition> {
         let progress = self.unless_suspended(partition)?;
-        let completion = progress.completion(single_copies, &status)?;
+        let completion = progress.completion(acknowledged_by, &status)?;
         let vouchers = progress.vouchers(completion.vouchers_needed);
 
         Some(RecoveredPartition {
@@ -514,16 +519,17 @@ mod tests {
     use memring_protocol::version::Stamp;
 
     use super::*;
+    use crate::saved_copies::AcknowledgedBy::Majority;
     use crate::voucher::SourceCopy;
 
     impl Recovery {
         fn take_recovered(
             &mut self,
-            single_copies: bool,
+            acknowledged_by: AcknowledgedBy,
             status: impl Fn(Slot) -> SourceStatus,
         ) -> Vec<RecoveredPartition> {
             let found = Partition::all();
-            let recovered: Vec<_> = found.filter_map(|found| self.recovered(found, single_copies, &status)).collect();
+            let recovered: Vec<_> = found.filter_map(|found| self.recovered(found, acknowledged_by, &status)).collect();
             recovered.iter().for_each(|recovered| self.finish(recovered.partition));
             recovered
         }
@@ -588,11 +594,11 @@ mod tests {
         page(&mut recovery, 1, Ok(()), Some(9));
         assert_eq!(recovery.next_fetches(Mono(2), [stream(1), stream(2)]), [(stream(1), vec![(partition(), 9)])]);
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.take_recovered(false, reachable), []);
+        assert_eq!(recovery.take_recovered(Majority, reachable), []);
         let later = Mono(2).after(SEARCH_AGAIN_AFTER);
         assert_eq!(recovery.next_fetches(later, [stream(1), stream(2)]), [(stream(2), vec![(partition(), 0)])]);
         page(&mut recovery, 2, Ok(()), None);
-        assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(2, false)]);
+        assert_eq!(recovery.take_recovered(Majority, reachable), [recovered_from(2, false)]);
     }
 
     #[test]
@@ -600,10 +606,10 @@ mod tests {
         for (first, sources) in [(Ok(()), 1), (Err(Refusal::Recovering), 0)] {
             let mut recovery = recovery_of_three();
             page(&mut recovery, 1, first, None);
-            assert_eq!(recovery.take_recovered(false, reachable), []);
+            assert_eq!(recovery.take_recovered(Majority, reachable), []);
             page(&mut recovery, 2, Err(Refusal::Recovering), None);
             let expected = recovered_from(sources, true);
-            assert_eq!(recovery.take_recovered(false, reachable), [expected]);
+            assert_eq!(recovery.take_recovered(Majority, reachable), [expected]);
         }
     }
 
@@ -612,13 +618,13 @@ mod tests {
         let mut recovery = Recovery::default();
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.take_recovered(false, reachable), [], "the only replica is about to know what it has");
+        assert_eq!(recovery.take_recovered(Majority, reachable), [], "the only replica is about to know what it has");
         assert_eq!(recovery.next_fetches(Mono(2).after(RETRY_AFTER), [stream(1)]).len(), 1, "it is queried again");
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.take_recovered(false, reachable), [recovered_from(1, false)]);
+        assert_eq!(recovery.take_recovered(Majority, reachable), [recovered_from(1, false)]);
         recovery.begin(partition(), &[slot(1)], 1, true);
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
-        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Lost).len(), 1, "it is gone for good");
+        assert_eq!(recovery.take_recovered(Majority, |_| SourceStatus::Lost).len(), 1, "it is gone for good");
     }
 
     #[test]
@@ -640,7 +646,7 @@ mod tests {
         let ends: [fn(&mut Recovery); 3] = [
             |recovery| recovery.restart(partition(), 3),
             |recovery| recovery.forget(partition()),
-            |recovery| drop(recovery.take_recovered(false, |_| SourceStatus::Lost)),
+            |recovery| drop(recovery.take_recovered(Majority, |_| SourceStatus::Lost)),
         ];
         for end in ends {
             let mut recovery = recovery_of_three();
@@ -668,8 +674,8 @@ mod tests {
     fn a_replica_that_is_away_is_waited_for_until_it_is_gone() {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Ok(()), None);
-        assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Down), []);
-        let recovered = recovery.take_recovered(false, |_| SourceStatus::Lost);
+        assert_eq!(recovery.take_recovered(Majority, |_| SourceStatus::Down), []);
+        let recovered = recovery.take_recovered(Majority, |_| SourceStatus::Lost);
         assert_eq!(recovered, [RecoveredPartition { excludes_lost: true, ..recovered_from(1, true) }]);
     }
 
@@ -682,10 +688,10 @@ mod tests {
         recovery.on_consent(partition(), slot(1));
         recovery.forget_consents();
         assert_eq!(recovery.missing_consents(partition(), status)[..], [slot(1)]);
-        assert_eq!(recovery.take_recovered(false, status), []);
+        assert_eq!(recovery.take_recovered(Majority, status), []);
 
         recovery.on_consent(partition(), slot(1));
-        assert_eq!(recovery.take_recovered(false, status).len(), 1);
+        assert_eq!(recovery.take_recovered(Majority, status).len(), 1);
     }
 
     #[test]
@@ -693,21 +699,21 @@ mod tests {
         let orphan = |is_asked_before: bool| {
             let mut recovery = recovery_of_three();
             if is_asked_before {
-                assert_eq!(recovery.refuse_fetch(partition(), true), Refusal::Recovering);
+                assert_eq!(recovery.refuse_fetch(partition(), RequesterCopy::Empty), Refusal::Recovering);
             }
             recovery.on_source_gone(slot(1), |_| true);
             recovery
         };
-        assert!(orphan(true).is_uncovered(partition(), false, reachable));
+        assert!(orphan(true).is_uncovered(partition(), Majority, reachable));
 
         let mut recovery = orphan(false);
-        assert_eq!(recovery.refuse_fetch(partition(), true), Refusal::Busy);
-        assert!(!recovery.is_uncovered(partition(), false, reachable));
+        assert_eq!(recovery.refuse_fetch(partition(), RequesterCopy::Empty), Refusal::Busy);
+        assert!(!recovery.is_uncovered(partition(), Majority, reachable));
 
         recovery.give_way(partition());
-        assert!(recovery.is_uncovered(partition(), false, reachable));
+        assert!(recovery.is_uncovered(partition(), Majority, reachable));
         recovery.restart(partition(), 3);
-        assert!(!recovery.is_uncovered(partition(), false, reachable));
+        assert!(!recovery.is_uncovered(partition(), Majority, reachable));
     }
 
     #[test]
@@ -721,11 +727,11 @@ mod tests {
             if is_rebuilt {
                 recovery.on_rebuilt(partition(), slot(1));
             }
-            assert!(!recovery.is_uncovered(partition(), false, reachable), "the other source may confirm it");
+            assert!(!recovery.is_uncovered(partition(), Majority, reachable), "the other source may confirm it");
 
             page(&mut recovery, 2, other, None);
-            assert_eq!(recovery.is_uncovered(partition(), false, reachable), is_emptied);
-            assert_eq!(recovery.take_recovered(false, reachable).is_empty(), is_emptied);
+            assert_eq!(recovery.is_uncovered(partition(), Majority, reachable), is_emptied);
+            assert_eq!(recovery.take_recovered(Majority, reachable).is_empty(), is_emptied);
         }
     }
 
@@ -785,7 +791,7 @@ mod tests {
             recovery.on_page(now, from, &wants.into_iter().map(refuse).collect::<Vec<_>>(), &[]);
             open.extend(recovery.next_fetches(now, [stream(1), stream(2)]));
         }
-        assert_eq!(recovery.take_recovered(false, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
+        assert_eq!(recovery.take_recovered(Majority, reachable).len(), 8 * FETCH_PARTITIONS_MAX);
     }
 
     #[test]
@@ -793,7 +799,7 @@ mod tests {
         let mut recovery = recovery_of_three();
         page(&mut recovery, 1, Err(Refusal::Recovering), None);
         page(&mut recovery, 2, Err(Refusal::NotReplica), None);
-        assert_eq!(recovery.take_recovered(false, reachable), []);
+        assert_eq!(recovery.take_recovered(Majority, reachable), []);
         assert_eq!(recovery.next_fetches(Mono(2), [stream(1), stream(2)]), [], "queried again only after a while");
     }
 }

@@ -34,8 +34,13 @@ pub enum SavedCopyError {
     #[error("{0} last ran in another ring")]
     ForeignMember(NodeName),
     /// The ring may have gone on without the returning nodes.
-    #[error("only {0} of the {1} earlier members are back with saved items")]
-    TooFew(usize, usize),
+    #[error("only {back} of the {voters} earlier members are back with saved items")]
+    TooFew {
+        /// The number of voters that have returned with saved items.
+        back: usize,
+        /// The number of voters in the last config.
+        voters: usize,
+    },
     /// The file lacks what this node has acknowledged in that run.
     #[error("they are outdated: {0} has seen a later run of this node")]
     LaterRun(NodeName),
@@ -44,22 +49,33 @@ pub enum SavedCopyError {
     Time(#[from] StopTimeError),
 }
 
+/// The fewest replicas that may have acknowledged a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AcknowledgedBy {
+    /// Every write has reached a majority.
+    Majority,
+    /// One replica alone may have had a write, so all of them are needed to find it.
+    OneReplica,
+}
+
 /// The other replicas that a saved copy must be compared with before it counts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SavedCopyQuorum {
     /// The replicas that can count, by their slots in the running ring.
     pub replicas: Slots,
     /// How many of them are needed if every write reached a majority.
-    for_quorum: usize,
+    for_majority: usize,
     /// How many of them are needed if one replica alone may have had a write.
-    for_single_copies: usize,
+    for_one_replica: usize,
 }
 
 impl SavedCopyQuorum {
-    /// How many replicas must send their copies. `single_copies` means that one replica alone may have acknowledged
-    /// writes.
-    pub fn needed(&self, single_copies: bool) -> usize {
-        if single_copies { self.for_single_copies } else { self.for_quorum }
+    /// How many replicas must send their copies.
+    pub fn needed(&self, acknowledged_by: AcknowledgedBy) -> usize {
+        match acknowledged_by {
+            AcknowledgedBy::Majority => self.for_majority,
+            AcknowledgedBy::OneReplica => self.for_one_replica,
+        }
     }
 }
 
@@ -90,7 +106,7 @@ impl SavedPlacement {
         let voters = last.voters().count();
         let back = last.voters().filter(|voter| is_back(&voter.name)).count();
         if back < majority(voters) {
-            return Err(SavedCopyError::TooFew(back, voters));
+            return Err(SavedCopyError::TooFew { back, voters });
         }
 
         let mut placement = Self::new(saved, last, running)?;
@@ -126,8 +142,8 @@ impl SavedPlacement {
 
         let in_either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
         // Both counts leave out the saved copy itself.
-        let for_quorum = vouchers_needed(current.len()).max(vouchers_needed(next.len())) - 1;
-        Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: in_either - 1 })
+        let for_majority = vouchers_needed(current.len()).max(vouchers_needed(next.len())) - 1;
+        Some(SavedCopyQuorum { replicas, for_majority, for_one_replica: in_either - 1 })
     }
 }
 
@@ -188,7 +204,11 @@ mod tests {
         let partition = Partition::new(7).unwrap();
         let quorum_for = succession.quorum_for(partition, slot(0)).unwrap();
         assert_eq!(
-            (&quorum_for.replicas[..], quorum_for.needed(false), quorum_for.needed(true)),
+            (
+                &quorum_for.replicas[..],
+                quorum_for.needed(AcknowledgedBy::Majority),
+                quorum_for.needed(AcknowledgedBy::OneReplica)
+            ),
             (&[slot(1)][..], 1, 2)
         );
         assert_eq!(succession.quorum_for(partition, slot(2)), None, "n4 has the old slot of n3, but not its copies");
@@ -198,7 +218,7 @@ mod tests {
     fn a_new_ring_inherits_only_from_a_majority_that_knows_the_last_config() {
         let (old, new) = (ring(1, 4, &[1, 2, 3, 4, 5]), ring(2, 1, &[1, 2, 3, 4, 5]));
         let objection = |stops| SavedPlacement::in_new_ring(&old, &new, &stops).err();
-        assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(SavedCopyError::TooFew(2, 5)));
+        assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(SavedCopyError::TooFew { back: 2, voters: 5 }));
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &old)])), None);
         let (later, other) = (ring(1, 6, &[2, 3, 4, 5]), ring(9, 4, &[3]));
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(SavedCopyError::Moved));
@@ -215,7 +235,9 @@ mod tests {
         old.members[3].standing = MemberStatus::Leaving;
         let most_needed = |back: &[(u16, &RingConfig)]| {
             let succession = SavedPlacement::in_new_ring(&old, &new, &stops(back)).unwrap();
-            Partition::all().filter_map(|of| Some(succession.quorum_for(of, slot(0))?.needed(true))).max()
+            Partition::all()
+                .filter_map(|of| Some(succession.quorum_for(of, slot(0))?.needed(AcknowledgedBy::OneReplica)))
+                .max()
         };
         assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old), (4, &old)]), Some(2));
         assert_eq!(most_needed(&[(1, &old), (2, &old), (3, &old)]), Some(3));

@@ -10,6 +10,15 @@ use memring_protocol::version::Slot;
 
 use super::Recovery;
 
+/// The copy of a replica that sends a fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RequesterCopy {
+    /// It is built from nothing.
+    Empty,
+    /// It exists, and waits to be confirmed.
+    SavedOrIsolated,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LastEntries {
     /// Whether a source has gone while the copy had entries.
@@ -38,12 +47,12 @@ impl Recovery {
     }
 
     /// Returns the answer to a fetch of such a copy. `Busy` makes the requester wait, and `Recovering` lets it continue.
-    pub fn refuse_fetch(&mut self, partition: Partition, is_requester_empty: bool) -> Refusal {
+    pub fn refuse_fetch(&mut self, partition: Partition, requester: RequesterCopy) -> Refusal {
         let Some(progress) = self.pending.get_mut(partition) else { return Refusal::Recovering };
         let entries = &mut progress.last_entries;
 
         // A saved or isolated requester makes this node wait, so it must not wait too.
-        if entries.may_exist && is_requester_empty && !entries.are_disregarded {
+        if entries.may_exist && requester == RequesterCopy::Empty && !entries.are_disregarded {
             return Refusal::Busy;
         }
 

@@ -11,7 +11,7 @@ use super::last_entries::LastEntries;
 use super::stream::FetchStream;
 use crate::now::Mono;
 use crate::quorum::Slots;
-use crate::saved_copies::SavedCopyQuorum;
+use crate::saved_copies::{AcknowledgedBy, SavedCopyQuorum};
 use crate::voucher::{SourceCopy, Vouchers};
 
 /// How much of a partition a source has sent.
@@ -137,7 +137,11 @@ impl PartitionRecovery {
 
     /// Whether this copy must be emptied, because too few sources have confirmed it and no other is expected to. An
     /// isolated copy is kept even then, unless a source has continued without it.
-    pub(super) fn is_uncovered(&self, single_copies: bool, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+    pub(super) fn is_uncovered(
+        &self,
+        acknowledged_by: AcknowledgedBy,
+        status_of: &impl Fn(Slot) -> SourceStatus,
+    ) -> bool {
         if self.last_entries.must_be_dropped() {
             return true;
         }
@@ -146,7 +150,7 @@ impl PartitionRecovery {
             return self.sources.iter().any(|source| source.is_rebuilt) && self.must_refound(status_of);
         };
 
-        self.finished_sources().count() < quorum.needed(single_copies)
+        self.finished_sources().count() < quorum.needed(acknowledged_by)
             && !self.awaits(SourceStatus::Reachable, status_of)
             && !self.awaits(SourceStatus::Down, status_of)
     }
@@ -154,12 +158,12 @@ impl PartitionRecovery {
     /// Returns `None` while the copy is incomplete.
     pub(super) fn completion(
         &self,
-        single_copies: bool,
+        acknowledged_by: AcknowledgedBy,
         status_of: &impl Fn(Slot) -> SourceStatus,
     ) -> Option<Completion> {
         match &self.saved_quorum {
-            Some(quorum) => self.completion_of_saved_copy(quorum.needed(single_copies), status_of),
-            None => self.completion_of_unsaved_copy(single_copies, status_of),
+            Some(quorum) => self.completion_of_saved_copy(quorum.needed(acknowledged_by), status_of),
+            None => self.completion_of_unsaved_copy(acknowledged_by, status_of),
         }
     }
 
@@ -181,10 +185,10 @@ impl PartitionRecovery {
 
     fn completion_of_unsaved_copy(
         &self,
-        single_copies: bool,
+        acknowledged_by: AcknowledgedBy,
         status_of: &impl Fn(Slot) -> SourceStatus,
     ) -> Option<Completion> {
-        let is_over = self.is_fetch_over(status_of) && !self.is_uncovered(single_copies, status_of);
+        let is_over = self.is_fetch_over(status_of) && !self.is_uncovered(acknowledged_by, status_of);
         if !is_over || !self.missing_consents(status_of).is_empty() {
             return None;
         }

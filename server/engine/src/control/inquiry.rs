@@ -110,7 +110,7 @@ impl Inquiry {
         // With an empty list of live nodes, `unanswered` yields only founders.
         let awaits_founder = self.unanswered(&[]).next().is_some() && self.waited < self.start_wait;
         match SavedPlacement::in_new_ring(&saved.config, running, &stops) {
-            Err(SavedCopyError::TooFew(..)) if awaits_founder => None,
+            Err(SavedCopyError::TooFew { .. }) if awaits_founder => None,
             outcome => Some(outcome),
         }
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use memring_cluster::now::{Mono, Now};
 use memring_cluster::runs::RunReports;
-use memring_cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
+use memring_cluster::saved_copies::{AcknowledgedBy, SavedCopyError, SavedCopyQuorum, SavedPlacement};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, Provenance, Refusal};
@@ -279,6 +279,10 @@ impl SavedCopyTracker {
 
     pub(super) fn knows_single_copies(&self) -> bool {
         self.single_copies
+    }
+
+    pub(super) fn acknowledged_by(&self) -> AcknowledgedBy {
+        if self.single_copies { AcknowledgedBy::OneReplica } else { AcknowledgedBy::Majority }
     }
 
     pub(super) fn note_single_copies(&mut self, single_copies: bool) {

@@ -69,12 +69,12 @@ impl LocalCopies {
 
     /// Empties the copies that can no longer be confirmed, and finds the copies that enough sources have sent.
     fn check_changed(&mut self) {
-        let single_copies = self.saved.knows_single_copies();
+        let acknowledged_by = self.saved.acknowledged_by();
         for partition in std::mem::take(&mut self.changed) {
-            if self.recovery.is_uncovered(partition, single_copies, status_in(&self.last_statuses)) {
+            if self.recovery.is_uncovered(partition, acknowledged_by, status_in(&self.last_statuses)) {
                 self.discard(partition);
             }
-            if self.recovery.is_fetched(partition, single_copies, status_in(&self.last_statuses)) {
+            if self.recovery.is_fetched(partition, acknowledged_by, status_in(&self.last_statuses)) {
                 self.fetched.push_back(partition);
             } else if !self.missing_consents(partition).is_empty() {
                 self.refoundings.insert(partition);
@@ -88,11 +88,12 @@ impl LocalCopies {
             return false;
         }
 
-        let single_copies = self.saved.knows_single_copies();
+        let acknowledged_by = self.saved.acknowledged_by();
         let budget = self.shared.store.maintenance().step_budget();
         while let Some(&partition) = self.fetched.front() {
             // Its recovery may have restarted since it was found.
-            if let Some(recovered) = self.recovery.recovered(partition, single_copies, status_in(&self.last_statuses)) {
+            if let Some(recovered) = self.recovery.recovered(partition, acknowledged_by, status_in(&self.last_statuses))
+            {
                 if !self.drop_unproven(&recovered, &budget) {
                     break;
                 }

@@ -174,7 +174,7 @@ impl LocalCopies {
             SavedCopyError::OtherRing | SavedCopyError::Moved | SavedCopyError::ForeignMember(_) => {
                 LossCause::RingChanged
             }
-            SavedCopyError::TooFew(..) => LossCause::Unconfirmed,
+            SavedCopyError::TooFew { .. } => LossCause::Unconfirmed,
             SavedCopyError::LaterRun(_) => LossCause::Outdated,
             SavedCopyError::Time(error) => LossCause::from(*error),
         };

@@ -1,6 +1,7 @@
 //! The source's side of recovery: answers the fetches of replicas that recover their copies.
 
 use memring_cluster::now::Now;
+use memring_cluster::recovery::RequesterCopy;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{DeltaRequest, FetchReply, FetchRequest, Refusal};
 use memring_store::disk::{DiskRead, LoadOutcome};
@@ -30,7 +31,8 @@ impl LocalCopies {
         // `Recovering` would let the requester re-found the partition without our saved copy. `Busy` makes it retry.
         for fetched in page.partitions.iter_mut().filter(|fetched| fetched.state == Err(Refusal::Recovering)) {
             let may_keep = self.saved.may_keep(fetched.partition);
-            fetched.state = Err(if may_keep { Refusal::Busy } else { self.refuse_fetch(fetched.partition, true) });
+            fetched.state =
+                Err(if may_keep { Refusal::Busy } else { self.refuse_fetch(fetched.partition, RequesterCopy::Empty) });
         }
 
         self.pages.send(to, page, holes, effects);
@@ -49,9 +51,10 @@ impl LocalCopies {
         let mut admitted = AdmittedDelta { to, epoch, saved, copies: Vec::new() };
         admitted.copies = queries.iter().map(|(partition, _)| self.served_copy(&admitted, *partition)).collect();
 
+        let requester = if saved.is_some() { RequesterCopy::SavedOrIsolated } else { RequesterCopy::Empty };
         for copy in admitted.copies.iter_mut().filter(|copy| copy.verdict == Err(Denial::Refused(Refusal::Recovering)))
         {
-            copy.verdict = Err(Denial::Refused(self.refuse_fetch(copy.partition, saved.is_none())));
+            copy.verdict = Err(Denial::Refused(self.refuse_fetch(copy.partition, requester)));
         }
 
         let capacity = if self.jobs.is_full() { Err(Denial::Refused(Refusal::Busy)) } else { Ok(()) };
@@ -79,9 +82,9 @@ impl LocalCopies {
         }
     }
 
-    fn refuse_fetch(&mut self, partition: Partition, is_requester_empty: bool) -> Refusal {
+    fn refuse_fetch(&mut self, partition: Partition, requester: RequesterCopy) -> Refusal {
         self.changed.push(partition);
-        self.recovery.refuse_fetch(partition, is_requester_empty)
+        self.recovery.refuse_fetch(partition, requester)
     }
 
     fn served_copy(&self, request: &AdmittedDelta, partition: Partition) -> ServedCopy {
