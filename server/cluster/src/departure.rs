@@ -143,8 +143,8 @@ impl OtherCopies {
 
             let from = held.next;
             let is_next = |partition: &Partition| from.is_none_or(|from| *partition >= from);
-            let batch: Vec<Partition> = partitions.into_iter().filter(is_next).take(LISTED_PARTITIONS_MAX).collect();
-            if batch.is_empty() {
+            let queried: Vec<Partition> = partitions.into_iter().filter(is_next).take(LISTED_PARTITIONS_MAX).collect();
+            if queried.is_empty() {
                 // This pass over the partitions is over. The next one begins after a pause.
                 held.next = None;
                 held.request_at = now.after(RETRY_AFTER);
@@ -152,7 +152,7 @@ impl OtherCopies {
             }
 
             held.request_at = now.after(REPLY_TIMEOUT);
-            queries.push((slot, batch));
+            queries.push((slot, queried));
         }
         queries
     }

@@ -22,11 +22,11 @@ pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
 
 /// Tracks the prefix flushes that are about to be removed from the table.
 #[derive(Debug, Default)]
-pub struct PrefixRetention(Option<RetiringBatch>);
+pub struct PrefixRetention(Option<RetiringFlushes>);
 
 /// The flushes up to `newest`, which go through the rounds together.
 #[derive(Debug)]
-struct RetiringBatch {
+struct RetiringFlushes {
     newest: Stamp,
     round: ComparisonRound,
     /// Only comparisons that began after this count for the round.
@@ -43,13 +43,13 @@ enum ComparisonRound {
 impl PrefixRetention {
     /// Returns the stamp up to which flushes end now, if any do.
     ///
-    /// `newest` is the newest flush in the table. `compared` is when the oldest of the members' last comparisons began,
-    /// and `None` if a member has had none.
+    /// `newest` is the newest flush in the table. `compared_at` is when the oldest of the members' last comparisons
+    /// began, and `None` if a member has had none.
     pub fn on_tick(
         &mut self,
         now: Mono,
         newest: Option<Stamp>,
-        compared: Option<Mono>,
+        compared_at: Option<Mono>,
         retention: Duration,
     ) -> Option<Stamp> {
         let Some(newest) = newest else {
@@ -57,21 +57,21 @@ impl PrefixRetention {
             return None;
         };
 
-        let batch = self.0.get_or_insert(RetiringBatch { newest, round: ComparisonRound::Collect, begins: now });
-        if compared.is_none_or(|compared| compared <= batch.begins) {
+        let retiring = self.0.get_or_insert(RetiringFlushes { newest, round: ComparisonRound::Collect, begins: now });
+        if compared_at.is_none_or(|at| at <= retiring.begins) {
             return None;
         }
 
-        match batch.round {
+        match retiring.round {
             ComparisonRound::Collect => {
-                batch.round = ComparisonRound::Distribute;
-                batch.begins = now;
+                retiring.round = ComparisonRound::Distribute;
+                retiring.begins = now;
             }
             ComparisonRound::Distribute => {
-                batch.round = ComparisonRound::Verify;
-                batch.begins = now.after(retention);
+                retiring.round = ComparisonRound::Verify;
+                retiring.begins = now.after(retention);
             }
-            ComparisonRound::Verify => return self.0.take().map(|batch| batch.newest),
+            ComparisonRound::Verify => return self.0.take().map(|retiring| retiring.newest),
         }
         None
     }

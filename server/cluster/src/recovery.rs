@@ -284,8 +284,8 @@ impl Recovery {
                 continue;
             }
 
-            let batch = if exhausted.contains(&stream.source) { Vec::new() } else { self.next_batch(now, stream) };
-            if batch.is_empty() {
+            let cursors = if exhausted.contains(&stream.source) { Vec::new() } else { self.find_cursors(now, stream) };
+            if cursors.is_empty() {
                 // A search without a result must not repeat at once.
                 exhausted.insert(stream.source);
                 self.stream_mut(stream).busy_until = now.after(SEARCH_AGAIN_AFTER);
@@ -293,8 +293,8 @@ impl Recovery {
             }
 
             self.stream_mut(stream).busy_until = now.after(FETCH_TIMEOUT);
-            self.claim(stream, batch.iter().map(|(partition, _)| *partition).collect());
-            fetches.push((stream, batch));
+            self.claim(stream, cursors.iter().map(|(partition, _)| *partition).collect());
+            fetches.push((stream, cursors));
         }
         fetches
     }
@@ -304,26 +304,26 @@ impl Recovery {
     }
 
     /// Searches for the partitions to fetch on one stream, and returns them with their cursors.
-    fn next_batch(&mut self, now: Mono, stream: FetchStream) -> Vec<(Partition, u64)> {
+    fn find_cursors(&mut self, now: Mono, stream: FetchStream) -> Vec<(Partition, u64)> {
         debug_assert!(self.order.len() >= self.len(), "each incomplete copy has a place in the order");
 
         // Resume where the last fetch began, so as not to scan all partitions for every page.
         let StreamState { search_from: first, partitions_max, .. } = *self.stream_mut(stream);
 
-        let mut batch = Vec::new();
+        let mut cursors = Vec::new();
         for index in (first..self.order.len()).chain(0..first) {
             let partition = self.order[index];
             let Some(cursor) = self.fetchable_at(now, stream.source, partition) else { continue };
 
-            if batch.is_empty() {
+            if cursors.is_empty() {
                 self.stream_mut(stream).search_from = index;
             }
-            batch.push((partition, cursor));
-            if batch.len() == partitions_max {
+            cursors.push((partition, cursor));
+            if cursors.len() == partitions_max {
                 break;
             }
         }
-        batch
+        cursors
     }
 
     /// The cursor at which a partition continues, if it can be fetched from this replica now.
@@ -634,7 +634,7 @@ mod tests {
         let streams = [0, 1].map(|number| FetchStream { number, ..stream(1) });
 
         let fetches = recovery.next_fetches(Mono(0), streams);
-        let distinct: BTreeSet<_> = fetches.iter().flat_map(|(_, batch)| batch).collect();
+        let distinct: BTreeSet<_> = fetches.iter().flat_map(|(_, cursors)| cursors).collect();
         assert_eq!(distinct.len(), 2 * FETCH_PARTITIONS_MAX);
 
         page(&mut recovery, 1, Ok(()), Some(9));

@@ -31,7 +31,7 @@ const READ_BYTES: usize = 128 << 10;
 
 /// What one read has found in a segment.
 #[derive(Debug)]
-pub(super) struct HintBatch {
+pub(super) struct ReadHints {
     pub(super) target: Slot,
     pub(super) inherited: bool,
     pub(super) hints: Vec<(Key, Version)>,
@@ -305,7 +305,7 @@ impl HintLog {
 
     /// Handles the result of a read. Each returned hint must later be passed to `mark_delivered`. Returns `None` if the
     /// segment was dropped meanwhile.
-    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> Option<HintBatch> {
+    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> Option<ReadHints> {
         let (&slot, log) = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id))?;
         log.reading = None;
         let segment = log.segments.get_mut(&id)?;
@@ -320,9 +320,9 @@ impl HintLog {
             segment.undelivered = segment.in_memory;
         }
 
-        let batch = HintBatch { target: slot, inherited: segment.inherited, hints, damage };
+        let read = ReadHints { target: slot, inherited: segment.inherited, hints, damage };
         self.drop_delivered(slot, id);
-        Some(batch)
+        Some(read)
     }
 
     pub(super) fn on_removed(&mut self, id: SegmentId, is_removed: bool) {

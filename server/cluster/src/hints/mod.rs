@@ -4,8 +4,8 @@
 //! and its newest version: the local store holds the value. If the value is gone by the time of the replay, the target
 //! is instructed to drop anything older.
 //!
-//! Hints have a limit in memory and, if there is a disk, one on disk. When memory is full they spill to disk in small
-//! batches, and they are read back into memory when their target returns. Beyond both limits a hint is dropped and
+//! Hints have a limit in memory and, if there is a disk, one on disk. When memory is full they spill to disk a few at a
+//! time, and they are read back into memory when their target returns. Beyond both limits a hint is dropped and
 //! counted, and repair compares the partition instead, so a write never fails because hints are full.
 //!
 //! ```text
@@ -33,7 +33,7 @@ use memring_protocol::version::{Slot, Version};
 
 pub use self::disk::{DiskContext, HintDiskCall, HintDiskResult};
 pub use self::log::UNWRITTEN_BYTES_MAX;
-use self::log::{HintBatch, HintLog};
+use self::log::{HintLog, ReadHints};
 pub use self::segment::{
     HEADER_BYTES_MAX, MAGIC as SEGMENT_MAGIC, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX,
     SegmentError, SegmentHeader, SegmentId, SegmentSummary, parse_record, scan, write_record,
@@ -224,9 +224,9 @@ impl Hints {
             HintDiskResult::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
             HintDiskResult::Appended(id, is_written) => log.on_appended(id, is_written),
             HintDiskResult::Read(id, bytes) => {
-                let batch = log.on_read(id, bytes.as_ref())?;
-                let damage = batch.damage;
-                self.load(id, batch);
+                let read = log.on_read(id, bytes.as_ref())?;
+                let damage = read.damage;
+                self.load(id, read);
                 return damage.map(|error| (id, error));
             }
             HintDiskResult::Removed(id, is_removed) => log.on_removed(id, is_removed),
@@ -235,9 +235,9 @@ impl Hints {
     }
 
     /// Adds hints that were read from disk, keeping the newest version of each key.
-    fn load(&mut self, id: SegmentId, batch: HintBatch) {
-        let target = batch.target;
-        for (key, version) in batch.hints {
+    fn load(&mut self, id: SegmentId, read: ReadHints) {
+        let target = read.target;
+        for (key, version) in read.hints {
             self.note_age(target, version);
 
             let queue = self.by_target.entry(target).or_default();
@@ -250,7 +250,7 @@ impl Hints {
             }
 
             self.release(target, &key);
-            let stored = StoredHint { version, read_from: Some(id), inherited: batch.inherited };
+            let stored = StoredHint { version, read_from: Some(id), inherited: read.inherited };
             self.by_target.entry(target).or_default().insert(key, stored);
         }
     }

@@ -114,15 +114,15 @@ impl TargetHints {
         Some(stored)
     }
 
-    /// The next batch of unsaved hints, wrapping around at the last key.
+    /// The next few unsaved hints, wrapping around at the last key.
     pub(super) fn next_to_spill(&mut self) -> Vec<(Key, Version)> {
-        let mut batch = self.unsaved_after(self.spilled_to.as_ref());
-        if batch.is_empty() {
-            batch = self.unsaved_after(None);
+        let mut hints = self.unsaved_after(self.spilled_to.as_ref());
+        if hints.is_empty() {
+            hints = self.unsaved_after(None);
         }
 
-        self.spilled_to = batch.last().map(|(key, _)| key.clone());
-        batch
+        self.spilled_to = hints.last().map(|(key, _)| key.clone());
+        hints
     }
 
     fn unsaved_after(&self, key: Option<&Key>) -> Vec<(Key, Version)> {

@@ -38,7 +38,7 @@ const SLICE_PARTITIONS: usize = 512;
 const ROUND_EVERY: Duration = Duration::from_secs(30);
 
 /// The partitions of one query for digests, which may request two for each.
-const BATCH_PARTITIONS_MAX: usize = DIGEST_PARTITIONS_MAX / 2;
+const QUERY_PARTITIONS_MAX: usize = DIGEST_PARTITIONS_MAX / 2;
 
 /// The most entries that a round compares one by one without a reason: about 0.1 % of one CPU core.
 const AUDITED_ENTRIES_PER_ROUND: u64 = 128 << 10;
@@ -321,20 +321,20 @@ impl ReplicaPair {
             PassStage::Delivering(poll_at) if poll_at <= now && is_ready(*partition) => Some(*partition),
             _ => None,
         };
-        let mut batch: BTreeSet<Partition> =
-            self.passes.iter().filter_map(delivered).take(BATCH_PARTITIONS_MAX).collect();
+        let mut selected: BTreeSet<Partition> =
+            self.passes.iter().filter_map(delivered).take(QUERY_PARTITIONS_MAX).collect();
         if self.passes.len() < PASSES_MAX {
-            self.add_urgent(&mut batch, &is_ready);
-            self.add_slice(now, &mut batch, &is_ready);
+            self.add_urgent(&mut selected, &is_ready);
+            self.add_slice(now, &mut selected, &is_ready);
         }
-        debug_assert!(batch.len() <= BATCH_PARTITIONS_MAX, "a query fits into a message");
+        debug_assert!(selected.len() <= QUERY_PARTITIONS_MAX, "a query fits into a message");
 
-        if batch.is_empty() && !self.needs_stamp() {
+        if selected.is_empty() && !self.needs_stamp() {
             return None;
         }
 
-        let mut query = Vec::with_capacity(batch.len());
-        for partition in batch {
+        let mut query = Vec::with_capacity(selected.len());
+        for partition in selected {
             let state = self.partitions.get(&partition).copied().unwrap_or_default();
             let contents = DigestQuery { partition, upto: state.agreed, kind: DigestKind::Contents };
             query.push(contents);
@@ -346,28 +346,28 @@ impl ReplicaPair {
         Some(RepairQuery::Digests(query))
     }
 
-    fn add_urgent(&mut self, batch: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
-        let capacity = BATCH_PARTITIONS_MAX - batch.len();
+    fn add_urgent(&mut self, selected: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
+        let capacity = QUERY_PARTITIONS_MAX - selected.len();
         let ready: Vec<_> = self.urgent.iter().copied().filter(|urgent| is_ready(*urgent)).take(capacity).collect();
 
         for partition in ready {
             self.urgent.remove(&partition);
             if !self.passes.contains_key(&partition) {
-                batch.insert(partition);
+                selected.insert(partition);
             }
         }
     }
 
-    fn add_slice(&mut self, now: Mono, batch: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
+    fn add_slice(&mut self, now: Mono, selected: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
         if now < self.slice_at {
             return;
         }
 
-        let capacity = BATCH_PARTITIONS_MAX - batch.len();
+        let capacity = QUERY_PARTITIONS_MAX - selected.len();
         for partition in self.next_slice(now, capacity.min(SLICE_PARTITIONS)) {
             if !self.passes.contains_key(&partition) && is_ready(partition) {
                 self.audit_if_due(partition);
-                batch.insert(partition);
+                selected.insert(partition);
             }
         }
     }
