@@ -183,25 +183,25 @@ impl PeerClocks {
         self.fresh(now).next().is_none()
     }
 
-    /// Decides which time a starting node uses; `own` is the base of its own clock.
+    /// Decides which time a starting node uses; `own_wall` is the base of its wall clock.
     ///
     /// If a ring is visible, the node uses the ring's time, whatever its own clock shows. Otherwise more than half of
     /// all wall clocks must be near their median, because nobody can know which of two clocks is right.
-    pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
+    pub fn decide_startup(&self, now: Mono, own_wall: u64) -> StartupDecision {
         match self.ring_time_seen_at {
             Some(seen_at) if now.since(seen_at) < SAMPLING_TIME => StartupDecision::Wait,
-            Some(_) => self.decide_by_ring(now, own),
-            None => self.decide_by_wall_clocks(now, own),
+            Some(_) => self.decide_by_ring(now, own_wall),
+            None => self.decide_by_wall_clocks(now, own_wall),
         }
     }
 
-    fn decide_by_ring(&self, now: Mono, own: u64) -> StartupDecision {
+    fn decide_by_ring(&self, now: Mono, own_wall: u64) -> StartupDecision {
         let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
-        let base = median(synchronized.map(|sample| sample.estimate(sample.base_ms, own)).collect());
+        let base = median(synchronized.map(|sample| sample.estimate(sample.base_ms, own_wall)).collect());
         base.map_or(StartupDecision::Wait, StartupDecision::Synchronize)
     }
 
-    fn decide_by_wall_clocks(&self, now: Mono, own: u64) -> StartupDecision {
+    fn decide_by_wall_clocks(&self, now: Mono, own_wall: u64) -> StartupDecision {
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
             let heard = self.samples.get(name).is_some_and(|sample| is_fresh(sample, now));
             !heard && now.since(*since) < SAMPLE_TIMEOUT
@@ -210,16 +210,16 @@ impl PeerClocks {
             return StartupDecision::Wait;
         }
 
-        match self.agreed_wall_base(now, own) {
+        match self.agreed_wall_base(now, own_wall) {
             Some(wall_base) => StartupDecision::Synchronize(self.new_ring_base(now, wall_base)),
-            None => StartupDecision::Skewed(self.describe_skew(now, own)),
+            None => StartupDecision::Skewed(self.describe_skew(now, own_wall)),
         }
     }
 
-    /// The median of all wall clocks, if more than half of them are near it. `own` is the base of this node's.
-    pub fn agreed_wall_base(&self, now: Mono, own: u64) -> Option<u64> {
+    /// The median of all wall clocks, if more than half of them are near it. `own_wall` is the base of this node's.
+    pub fn agreed_wall_base(&self, now: Mono, own_wall: u64) -> Option<u64> {
         let all: Vec<u64> =
-            self.fresh(now).map(|sample| sample.estimate(sample.wall_base_ms, own)).chain([own]).collect();
+            self.fresh(now).map(|sample| sample.estimate(sample.wall_base_ms, own_wall)).chain([own_wall]).collect();
         let base = median(all.clone())?;
 
         let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
@@ -227,20 +227,22 @@ impl PeerClocks {
     }
 
     /// The base that a synchronized node should move to, or `None` if it is close enough to the median.
-    pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
+    pub fn follow(&self, now: Mono, own_base: u64) -> Option<u64> {
         let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
-        let base = median(synchronized.map(|sample| sample.nearest(sample.base_ms, own)).chain([own]).collect())?;
-        (base.abs_diff(own) > FOLLOW_ABOVE_MS).then_some(base)
+        let base =
+            median(synchronized.map(|sample| sample.nearest(sample.base_ms, own_base)).chain([own_base]).collect())?;
+        (base.abs_diff(own_base) > FOLLOW_ABOVE_MS).then_some(base)
     }
 
-    /// How far the clients' wall clock is ahead of a time with this base, or `None` if there are too few samples. `own`
-    /// is the base of this node's wall clock, and `members` is the size of the ring. All nodes compute the same result.
+    /// How far the clients' wall clock is ahead of a time with this base, or `None` if there are too few samples.
+    /// `own_wall` is the base of this node's wall clock, and `members` is the size of the ring. All nodes compute the
+    /// same result.
     ///
     /// The clients' wall clock is the median of the nodes' wall clocks. With two in the middle it is the value between
     /// them that is nearest to cluster time, so that one of two nodes cannot move it alone.
-    pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
+    pub fn wall_ahead(&self, now: Mono, base: u64, own_wall: u64, members: usize) -> Option<i64> {
         let others = self.fresh(now).map(|sample| sample.nearest(sample.wall_base_ms, base));
-        let mut walls: Vec<u64> = others.chain([own]).collect();
+        let mut walls: Vec<u64> = others.chain([own_wall]).collect();
         if walls.len() < majority(members) {
             return None;
         }
@@ -266,10 +268,10 @@ impl PeerClocks {
         self.samples.values().filter(move |sample| is_fresh(sample, now))
     }
 
-    fn describe_skew(&self, now: Mono, own: u64) -> String {
+    fn describe_skew(&self, now: Mono, own_wall: u64) -> String {
         let mut skews = Vec::new();
         for (name, sample) in self.samples.iter().filter(|(_, sample)| is_fresh(sample, now)) {
-            let seconds = (sample.wall_base_ms as f64 - own as f64) / 1000.0;
+            let seconds = (sample.wall_base_ms as f64 - own_wall as f64) / 1000.0;
             let direction = if seconds < 0.0 { "behind" } else { "ahead" };
             skews.push(format!("{name} {:.1} s {direction}", seconds.abs()));
         }

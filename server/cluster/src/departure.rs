@@ -74,10 +74,9 @@ impl CopyRequirement {
 #[derive(Clone, Debug, Default)]
 struct ReportedCopies {
     partitions: PartitionSet,
-    /// Its copies are all complete.
-    all: bool,
+    are_all_complete: bool,
     /// The partition at which the next query starts.
-    next: Option<Partition>,
+    query_from: Option<Partition>,
     /// The earliest time of the next query.
     request_at: Mono,
 }
@@ -86,29 +85,29 @@ struct ReportedCopies {
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,
-    held: LiteMap<Slot, ReportedCopies>,
+    reports: LiteMap<Slot, ReportedCopies>,
 }
 
 impl OtherCopies {
     /// Sets the ring config's epoch, and forgets the reports for any other.
     pub fn set_epoch(&mut self, epoch: Epoch) {
         if self.epoch != epoch {
-            *self = Self { epoch, held: LiteMap::new() };
+            *self = Self { epoch, reports: LiteMap::new() };
         }
     }
 
     /// Forgets the reports of absent members, which may have lost their copies when they return.
     pub fn retain(&mut self, is_up: impl Fn(Slot) -> bool) {
-        self.held.retain(|slot, _| is_up(*slot));
+        self.reports.retain(|slot, _| is_up(*slot));
     }
 
     /// Records whether all copies of a replica are complete in this ring config.
-    pub fn set_all_complete(&mut self, slot: Slot, all: bool) {
-        self.held.entry(slot).or_default().all = all;
+    pub fn set_all_complete(&mut self, slot: Slot, are_all_complete: bool) {
+        self.reports.entry(slot).or_default().are_all_complete = are_all_complete;
     }
 
     fn holds(&self, slot: Slot, partition: Partition) -> bool {
-        self.held.get(&slot).is_some_and(|held| held.all || held.partitions.contains(partition))
+        self.reports.get(&slot).is_some_and(|report| report.are_all_complete || report.partitions.contains(partition))
     }
 
     /// How many requirements are not met yet.
@@ -136,22 +135,22 @@ impl OtherCopies {
     pub fn next_queries(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
         let mut queries = Vec::new();
         for (slot, partitions) in self.missing_copies(requirements) {
-            let held = self.held.entry(slot).or_default();
-            if held.request_at > now {
+            let report = self.reports.entry(slot).or_default();
+            if report.request_at > now {
                 continue;
             }
 
-            let from = held.next;
+            let from = report.query_from;
             let is_next = |partition: &Partition| from.is_none_or(|from| *partition >= from);
             let queried: Vec<Partition> = partitions.into_iter().filter(is_next).take(LISTED_PARTITIONS_MAX).collect();
             if queried.is_empty() {
                 // This pass over the partitions is over. The next one begins after a pause.
-                held.next = None;
-                held.request_at = now.after(RETRY_AFTER);
+                report.query_from = None;
+                report.request_at = now.after(RETRY_AFTER);
                 continue;
             }
 
-            held.request_at = now.after(REPLY_TIMEOUT);
+            report.request_at = now.after(REPLY_TIMEOUT);
             queries.push((slot, queried));
         }
         queries
@@ -163,19 +162,19 @@ impl OtherCopies {
             return;
         }
 
-        let Some(held) = self.held.get_mut(&slot) else { return };
-        for (partition, _) in answers.iter().filter(|(_, holds)| *holds) {
-            held.partitions.insert(*partition);
+        let Some(report) = self.reports.get_mut(&slot) else { return };
+        for (partition, _) in answers.iter().filter(|(_, is_complete)| *is_complete) {
+            report.partitions.insert(*partition);
         }
 
-        held.next = answers.last().and_then(|(last, _)| Partition::new(last.number() + 1));
-        held.request_at = if held.next.is_some() { now } else { now.after(RETRY_AFTER) };
+        report.query_from = answers.last().and_then(|(last, _)| Partition::new(last.number() + 1));
+        report.request_at = if report.query_from.is_some() { now } else { now.after(RETRY_AFTER) };
     }
 
     /// Schedules a retry after a query was lost or not understood.
     pub fn on_lost(&mut self, now: Mono, slot: Slot) {
-        if let Some(held) = self.held.get_mut(&slot) {
-            held.request_at = now.after(RETRY_AFTER);
+        if let Some(report) = self.reports.get_mut(&slot) {
+            report.request_at = now.after(RETRY_AFTER);
         }
     }
 }

@@ -41,9 +41,9 @@ struct Member {
     /// When its fitness or its links last changed.
     changed_at: Mono,
     /// When it last did not find this node slow.
-    content_at: Mono,
+    not_slow_at: Mono,
     /// When it was last given partitions, unless it has relapsed since.
-    given_at: Option<Mono>,
+    transferred_at: Option<Mono>,
     relapses: u32,
     is_candidate: bool,
     /// Whether it has found this node slow for [`HOLD_MIN`].
@@ -110,7 +110,7 @@ impl Leadership {
     /// Records that a transfer to this member has begun.
     pub fn on_transfer(&mut self, now: Mono, successor: Slot) {
         if let Some(member) = self.members.get_mut(&successor) {
-            member.given_at = Some(now);
+            member.transferred_at = Some(now);
         }
     }
 
@@ -135,20 +135,20 @@ impl Member {
             self.relapse(now);
         }
         if !condition.finds_me_slow {
-            self.content_at = now;
+            self.not_slow_at = now;
         }
         self.condition = condition;
 
         let before = (self.is_candidate, self.objects);
         let hold = HOLD_MIN.saturating_mul(2_u32.saturating_pow(self.relapses)).min(HOLD_MAX);
         self.is_candidate = self.condition.is_fit && now.since(self.changed_at) >= hold;
-        self.objects = now.since(self.content_at) >= HOLD_MIN;
+        self.objects = now.since(self.not_slow_at) >= HOLD_MIN;
         has_changed || before != (self.is_candidate, self.objects)
     }
 
     fn relapse(&mut self, now: Mono) {
-        if let Some(given_at) = self.given_at.take() {
-            self.relapses = if now.since(given_at) < HOLD_MAX { self.relapses.saturating_add(1) } else { 0 };
+        if let Some(transferred_at) = self.transferred_at.take() {
+            self.relapses = if now.since(transferred_at) < HOLD_MAX { self.relapses.saturating_add(1) } else { 0 };
         }
     }
 }

@@ -90,14 +90,14 @@ pub struct Recovery {
     is_order_stale: bool,
     streams: LiteMap<FetchStream, StreamState>,
     /// The number of collected tokens in all pending partitions.
-    tokens: usize,
+    token_count: usize,
     /// Replicas that refused their whole last fetch. They claim no partitions, because two that are retried continually
     /// could otherwise block each other's partitions for ever.
-    refusing: BTreeSet<Slot>,
+    refusing_sources: BTreeSet<Slot>,
     /// The partitions whose old entries are still being removed.
     suspended: BTreeSet<Partition>,
     /// Incremented whenever a partition's recovery begins or restarts: see [`Recovery::attempt`].
-    attempts: u64,
+    last_attempt: u64,
 }
 
 impl Recovery {
@@ -106,14 +106,14 @@ impl Recovery {
     /// `sources` are the current replicas without this node, and `needed` of them must send their copies. `is_incoming`
     /// means that this node becomes a replica only when the current ring change ends.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_incoming: bool) {
-        self.attempts += 1;
+        self.last_attempt += 1;
         let mut progress =
-            PartitionRecovery { sources_needed: needed, is_incoming, attempt: self.attempts, ..Default::default() };
+            PartitionRecovery { sources_needed: needed, is_incoming, attempt: self.last_attempt, ..Default::default() };
 
         let before = self.pending.get(partition);
         if let Some(before) = before {
             progress.attempt = before.attempt;
-            progress.refused.clone_from(&before.refused);
+            progress.refused_entries.clone_from(&before.refused_entries);
             progress.last_entries = before.last_entries;
             progress.watched.clone_from(&before.watched);
             progress.claimed_by = before.claimed_by;
@@ -126,14 +126,14 @@ impl Recovery {
             progress.sources.push(known.cloned().unwrap_or_else(|| RecoverySource::new(slot)));
         }
 
-        self.tokens = self.tokens + progress.token_count() - before.map_or(0, PartitionRecovery::token_count);
+        self.token_count = self.token_count + progress.token_count() - before.map_or(0, PartitionRecovery::token_count);
         self.pending.insert(partition, progress);
     }
 
     /// Marks this node's copy of a pending partition as a saved one. Call it after each [`Recovery::begin`].
-    pub fn require_cover(&mut self, partition: Partition, cover: SavedCopyQuorum) {
+    pub fn require_saved_quorum(&mut self, partition: Partition, quorum: SavedCopyQuorum) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.saved_quorum = Some(cover);
+            progress.saved_quorum = Some(quorum);
         }
     }
 
@@ -154,9 +154,9 @@ impl Recovery {
     /// Starts a partition with this many `replicas` again, after this node has emptied its copy.
     pub fn restart(&mut self, partition: Partition, replicas: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
-        self.attempts += 1;
-        self.tokens -= progress.token_count();
-        progress.restart(self.attempts, vouchers_needed(replicas), vouchers_to_copy(replicas));
+        self.last_attempt += 1;
+        self.token_count -= progress.token_count();
+        progress.restart(self.last_attempt, vouchers_needed(replicas), vouchers_to_copy(replicas));
     }
 
     /// A number that changes when the copy of a pending partition starts again.
@@ -182,9 +182,10 @@ impl Recovery {
     }
 
     /// Records that this node could not store a fetched entry, so that it counts as evicted.
-    pub fn on_refused(&mut self, token: Token, version: Version) {
+    pub fn on_entry_refused(&mut self, token: Token, version: Version) {
         if let Some(progress) = self.pending.get_mut(token.partition()) {
-            progress.refused.entry(token).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
+            let newest = progress.refused_entries.entry(token).or_insert(version);
+            *newest = version.max(*newest);
         }
     }
 
@@ -222,7 +223,7 @@ impl Recovery {
 
     /// Stops recovering a partition.
     pub fn forget(&mut self, partition: Partition) {
-        self.tokens -= self.pending.get(partition).map_or(0, PartitionRecovery::token_count);
+        self.token_count -= self.pending.get(partition).map_or(0, PartitionRecovery::token_count);
         self.pending.remove(partition);
     }
 
@@ -280,7 +281,7 @@ impl Recovery {
             }
 
             // Without claims, all streams of a refusing source would request the same partitions.
-            if stream.number > 0 && self.refusing.contains(&stream.source) {
+            if stream.number > 0 && self.refusing_sources.contains(&stream.source) {
                 continue;
             }
 
@@ -330,7 +331,7 @@ impl Recovery {
     #[inline]
     fn fetchable_at(&self, now: Mono, slot: Slot, partition: Partition) -> Option<u64> {
         let progress = self.unless_suspended(partition)?;
-        if self.tokens >= TOKENS_MAX && progress.token_count() == 0 {
+        if self.token_count >= TOKENS_MAX && progress.token_count() == 0 {
             return None;
         }
 
@@ -345,7 +346,7 @@ impl Recovery {
     }
 
     fn claim(&mut self, stream: FetchStream, partitions: Vec<Partition>) {
-        if self.refusing.contains(&stream.source) {
+        if self.refusing_sources.contains(&stream.source) {
             return;
         }
 
@@ -369,9 +370,9 @@ impl Recovery {
         // A source that only lacks the newest ring config will send its copies in a moment.
         let is_lasting = |refusal| !matches!(refusal, Refusal::Epoch(_));
         if partitions.iter().all(|fetched| fetched.state.is_err_and(is_lasting)) {
-            self.refusing.insert(from);
+            self.refusing_sources.insert(from);
         } else {
-            self.refusing.remove(&from);
+            self.refusing_sources.remove(&from);
         }
 
         for fetched in partitions {
@@ -407,7 +408,7 @@ impl Recovery {
             let first = tokens.partition_point(|token| token.partition() < fetched.partition);
             let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
             source.copy.tokens.extend(&tokens[first..end]);
-            self.tokens += end - first;
+            self.token_count += end - first;
         }
     }
 
@@ -434,13 +435,13 @@ impl Recovery {
     }
 
     /// Whether this copy must be emptied: too few sources will confirm it, or the others may have continued without it.
-    pub fn is_uncovered(
+    pub fn must_be_emptied(
         &self,
         partition: Partition,
         acknowledged_by: AcknowledgedBy,
         status: impl Fn(Slot) -> SourceStatus,
     ) -> bool {
-        self.pending.get(partition).is_some_and(|progress| progress.is_uncovered(acknowledged_by, &status))
+        self.pending.get(partition).is_some_and(|progress| progress.must_be_emptied(acknowledged_by, &status))
     }
 
     /// Whether enough sources have sent a pending partition.
@@ -487,7 +488,7 @@ impl Recovery {
     pub fn finish(&mut self, partition: Partition) {
         self.forget(partition);
         if self.is_empty() {
-            self.refusing.clear();
+            self.refusing_sources.clear();
         }
     }
 
@@ -704,16 +705,16 @@ mod tests {
             recovery.on_source_gone(slot(1), |_| true);
             recovery
         };
-        assert!(orphan(true).is_uncovered(partition(), Majority, reachable));
+        assert!(orphan(true).must_be_emptied(partition(), Majority, reachable));
 
         let mut recovery = orphan(false);
         assert_eq!(recovery.refuse_fetch(partition(), RequesterCopy::Empty), Refusal::Busy);
-        assert!(!recovery.is_uncovered(partition(), Majority, reachable));
+        assert!(!recovery.must_be_emptied(partition(), Majority, reachable));
 
         recovery.give_way(partition());
-        assert!(recovery.is_uncovered(partition(), Majority, reachable));
+        assert!(recovery.must_be_emptied(partition(), Majority, reachable));
         recovery.restart(partition(), 3);
-        assert!(!recovery.is_uncovered(partition(), Majority, reachable));
+        assert!(!recovery.must_be_emptied(partition(), Majority, reachable));
     }
 
     #[test]
@@ -727,10 +728,10 @@ mod tests {
             if is_rebuilt {
                 recovery.on_rebuilt(partition(), slot(1));
             }
-            assert!(!recovery.is_uncovered(partition(), Majority, reachable), "the other source may confirm it");
+            assert!(!recovery.must_be_emptied(partition(), Majority, reachable), "the other source may confirm it");
 
             page(&mut recovery, 2, other, None);
-            assert_eq!(recovery.is_uncovered(partition(), Majority, reachable), is_emptied);
+            assert_eq!(recovery.must_be_emptied(partition(), Majority, reachable), is_emptied);
             assert_eq!(recovery.take_recovered(Majority, reachable).is_empty(), is_emptied);
         }
     }

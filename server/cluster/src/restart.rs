@@ -54,7 +54,7 @@ pub struct ClusterRestart {
     began_at: Option<Mono>,
     query_at: Mono,
     /// The founders without any further wait, until the nodes or their answers change. It takes a placement to find them.
-    settled: Option<Founders>,
+    chosen_founders: Option<Founders>,
 }
 
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl ClusterRestart {
             loading: LoadingNodes::default(),
             began_at: None,
             query_at: Mono(0),
-            settled: None,
+            chosen_founders: None,
         }
     }
 
@@ -88,7 +88,7 @@ impl ClusterRestart {
             }
             self.present.insert(name, known.unwrap_or(PresentNode { generation, seen_at: now, stop: None }));
         }
-        self.settled = None;
+        self.chosen_founders = None;
     }
 
     /// Returns the nodes to ask now how they last stopped.
@@ -106,14 +106,14 @@ impl ClusterRestart {
         let is_valid = !matches!(&stop, LastStop::Member { config, .. } if check_config(config).is_err());
         if let Some(node) = self.present.get_mut(from) {
             node.stop = Some(if is_valid { stop } else { LastStop::Unknown });
-            self.settled = None;
+            self.chosen_founders = None;
         }
     }
 
     /// Replaces how this node has last stopped.
     pub fn set_own_stop(&mut self, stop: LastStop) {
         self.own = stop;
-        self.settled = None;
+        self.chosen_founders = None;
     }
 
     /// Counts a node as having saved nothing, because its file is outdated.
@@ -123,7 +123,7 @@ impl ClusterRestart {
         } else if let Some(stop) = self.present.get_mut(name).and_then(|node| node.stop.as_mut()) {
             *stop = LastStop::Unknown;
         }
-        self.settled = None;
+        self.chosen_founders = None;
     }
 
     /// Records the notice of a node that is loading its items. Returns whether it shows progress.
@@ -143,13 +143,13 @@ impl ClusterRestart {
             return Founders::Awaited(awaited);
         }
 
-        let founders = self.settled.take().unwrap_or_else(|| self.choose_founders());
-        self.settled.insert(founders).clone()
+        let founders = self.chosen_founders.take().unwrap_or_else(|| self.choose_founders());
+        self.chosen_founders.insert(founders).clone()
     }
 
     /// The members that were down when this node last chose the founders.
     pub fn absent_founders(&self) -> Vec<NodeName> {
-        match &self.settled {
+        match &self.chosen_founders {
             Some(Founders::Earlier { absent, .. }) => absent.keys().cloned().collect(),
             _ => Vec::new(),
         }

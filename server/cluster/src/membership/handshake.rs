@@ -59,7 +59,7 @@ impl Membership {
             }
         }
 
-        let period = if self.is_active { self.config.greet_period_with_peers } else { self.config.greet_period };
+        let period = if self.is_foca_active { self.config.greet_period_with_peers } else { self.config.greet_period };
         self.timers.arm(TimerKind::Greet, now.after(period));
     }
 
@@ -69,7 +69,7 @@ impl Membership {
         let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
 
         let roster = self.roster.lock();
-        if self.is_active {
+        if self.is_foca_active {
             addresses.retain(|address| roster.active().all(|id| id.peer != *address));
         } else {
             addresses.extend(roster.active().map(|id| id.peer));
@@ -83,8 +83,8 @@ impl Membership {
     }
 
     /// Records whether foca is active. If it no longer is, greetings reactivate it.
-    pub(super) fn set_active(&mut self, now: Mono, is_active: bool) {
-        self.is_active = is_active;
+    pub(super) fn set_foca_active(&mut self, now: Mono, is_active: bool) {
+        self.is_foca_active = is_active;
         if !is_active {
             self.timers.arm(TimerKind::Greet, now.after(self.config.greet_period));
         }
@@ -174,7 +174,7 @@ impl Membership {
             let roster = self.roster.lock();
             roster.is_active(&host.name) && roster.id_of(&host.name) == Some(&host)
         };
-        if is_known && self.is_active {
+        if is_known && self.is_foca_active {
             return PacketOutcome::Accepted;
         }
 

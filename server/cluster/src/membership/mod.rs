@@ -161,12 +161,12 @@ pub struct Membership {
     releases: TagSupport,
     merges: MergeState,
     /// The generation with which this process started.
-    started: u64,
+    first_generation: u64,
     seed: u64,
     /// The check that no other process uses this node's name. The node joins nothing before it has passed.
     claim: NameClaim,
     /// Whether foca has live peers that know this identity. Otherwise it sends nothing by itself.
-    is_active: bool,
+    is_foca_active: bool,
     /// The last identity that was reported, to notice when foca changes it.
     me: NodeId,
     /// When this node last took a new generation.
@@ -202,10 +202,10 @@ impl Membership {
             identity: RingIdentity::default(),
             releases: TagSupport::default(),
             merges: MergeState::default(),
-            started: id.generation,
+            first_generation: id.generation,
             seed,
             claim: NameClaim::default(),
-            is_active: false,
+            is_foca_active: false,
             me: id,
             renewed_at: None,
             participation: Participation::Running,
@@ -321,7 +321,7 @@ impl Membership {
         *self.roster.lock() = Roster::new(self.me.name.clone());
         self.foca = new_foca(&self.me, &self.config, self.seed ^ self.me.generation, &self.roster);
         self.claim = NameClaim::default();
-        self.is_active = false;
+        self.is_foca_active = false;
         self.timers.clear();
     }
 
@@ -383,7 +383,7 @@ impl Membership {
             }
         }
         if let Some(is_active) = output.is_active {
-            self.set_active(now, is_active);
+            self.set_foca_active(now, is_active);
         }
     }
 

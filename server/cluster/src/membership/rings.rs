@@ -51,7 +51,7 @@ pub(super) struct MergeState {
     notice: Option<ReachNotice>,
     /// How many members this node has notified. The next notices go to the following ones.
     notices_sent: usize,
-    left: Option<DissolvedRing>,
+    dissolved: Option<DissolvedRing>,
 }
 
 /// Another member's report that its `--join` has led to a ring for [`MERGE_AFTER`].
@@ -153,7 +153,7 @@ impl Membership {
 
     /// Leaves this ring, notifies its nodes so that they follow, and joins the other ring as a new process would.
     pub fn merge_into(&mut self, now: Mono, merge: RingMerge, out: &mut Vec<MembershipEffect>) {
-        self.merges.left = self.identity.ring_tag().ring.map(|ring| DissolvedRing { ring, merge, at: now });
+        self.merges.dissolved = self.identity.ring_tag().ring.map(|ring| DissolvedRing { ring, merge, at: now });
         self.merges.notice = None;
         self.identity.choose_ring(now, merge.into, merge.via);
 
@@ -209,7 +209,7 @@ impl Membership {
         let own = self.identity.ring_tag().ring;
 
         // The sender has missed that its ring has merged into this one.
-        if self.merges.left.is_some_and(|left| left.ring == ring && own == Some(left.merge.into)) {
+        if self.merges.dissolved.is_some_and(|dissolved| dissolved.ring == ring && own == Some(dissolved.merge.into)) {
             return self.send_dissolved(now, sender.peer, out);
         }
 
@@ -240,7 +240,8 @@ impl Membership {
         out: &mut Vec<MembershipEffect>,
     ) {
         // This node's own probe has come back, so that address of `--join` is its own.
-        if probe.from.name == self.me.name && probe.from.peer == self.me.peer && probe.started == self.started {
+        let is_own_node = probe.from.name == self.me.name && probe.from.peer == self.me.peer;
+        if is_own_node && probe.started == self.first_generation {
             return self.discovery.note_own(probe.via);
         }
 
@@ -337,7 +338,7 @@ impl Membership {
     }
 
     fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let Some(DissolvedRing { ring, merge, at }) = self.merges.left else { return };
+        let Some(DissolvedRing { ring, merge, at }) = self.merges.dissolved else { return };
 
         let notice = MergeNotice {
             from: self.me.clone(),
@@ -358,7 +359,7 @@ impl Membership {
 
     fn probe_with(&self, via: SocketAddr, via_join: bool, report: Option<RingReport>) -> Probe {
         let join_digest = self.discovery.join_digest();
-        Probe { via, via_join, from: self.me.clone(), started: self.started, join_digest, report }
+        Probe { via, via_join, from: self.me.clone(), started: self.first_generation, join_digest, report }
     }
 
     /// This node's ring and the sender's, if both are members and the rings differ.

@@ -93,7 +93,7 @@ pub(super) struct PartitionRecovery {
     pub(super) watched: Option<Arc<()>>,
     /// The fetched entries that this node could not store. Their tokens are among those collected from the sources, so
     /// the limit of those bounds them too.
-    pub(super) refused: BTreeMap<Token, Version>,
+    pub(super) refused_entries: BTreeMap<Token, Version>,
     pub(super) last_entries: LastEntries,
     /// The stream with a fetch in flight.
     pub(super) claimed_by: Option<FetchStream>,
@@ -137,7 +137,7 @@ impl PartitionRecovery {
 
     /// Whether this copy must be emptied, because too few sources have confirmed it and no other is expected to. An
     /// isolated copy is kept even then, unless a source has continued without it.
-    pub(super) fn is_uncovered(
+    pub(super) fn must_be_emptied(
         &self,
         acknowledged_by: AcknowledgedBy,
         status_of: &impl Fn(Slot) -> SourceStatus,
@@ -188,7 +188,7 @@ impl PartitionRecovery {
         acknowledged_by: AcknowledgedBy,
         status_of: &impl Fn(Slot) -> SourceStatus,
     ) -> Option<Completion> {
-        let is_over = self.is_fetch_over(status_of) && !self.is_uncovered(acknowledged_by, status_of);
+        let is_over = self.is_fetch_over(status_of) && !self.must_be_emptied(acknowledged_by, status_of);
         if !is_over || !self.missing_consents(status_of).is_empty() {
             return None;
         }
@@ -228,7 +228,7 @@ impl PartitionRecovery {
 
     pub(super) fn vouchers(&self, needed: usize) -> Vouchers {
         let copies = self.finished_sources().map(|source| source.copy.clone()).collect();
-        Vouchers::new(needed, copies).with_refused(self.refused.clone())
+        Vouchers::new(needed, copies).with_refused(self.refused_entries.clone())
     }
 
     /// Whether a source with this status has more to send.

@@ -12,7 +12,7 @@ use memring_protocol::ring_message::{Generations, RingBallot, RingMessage, VoteS
 use memring_protocol::version::SLOTS_MAX;
 
 use super::acceptor::{Acceptor, Rejection};
-use super::cancel::{self, Intent};
+use super::cancel;
 use super::change::{self, RingMove};
 use super::proposal::{Phase, Proposal, Proposer};
 use super::state::RingState;
@@ -88,7 +88,7 @@ impl RingConsensus {
     /// The move that admits a waiting newcomer, if a slot is free.
     pub(super) fn next_join(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref()?;
-        if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
+        if ring.config.members.len() + ring.freed_slots.len() >= usize::from(SLOTS_MAX) {
             return None;
         }
 
@@ -98,8 +98,8 @@ impl RingConsensus {
     }
 
     /// Whether this node tries to take its own leave back.
-    pub(super) fn cancels(&self, ring: &RingState) -> bool {
-        ring.stays && !self.leaving && cancel::is_leaving(&ring.config, &self.own.name)
+    pub(super) fn is_cancelling_leave(&self, ring: &RingState) -> bool {
+        ring.has_withdrawn_leave && !self.leaving && cancel::is_leaving(&ring.config, &self.own.name)
     }
 
     /// Schedules a proposal if there is a move to propose, and cancels it otherwise. Call it after everything that can
@@ -163,11 +163,11 @@ impl RingConsensus {
 
     /// Abandons the attempt and schedules another. The wait grows with each failure.
     fn back_off(&mut self, now: Mono) {
-        let doublings = self.ring.as_ref().map_or(0, |ring| ring.attempts.min(BACKOFF_DOUBLINGS));
+        let doublings = self.ring.as_ref().map_or(0, |ring| ring.failed_attempts.min(BACKOFF_DOUBLINGS));
         let wait = self.jitter(BACKOFF * (1 << doublings));
 
         if let Some(ring) = &mut self.ring {
-            ring.attempts = ring.attempts.saturating_add(1);
+            ring.failed_attempts = ring.failed_attempts.saturating_add(1);
             ring.proposer = Proposer::Scheduled(now.after(wait));
         }
     }
@@ -183,7 +183,7 @@ impl RingConsensus {
             Phase::Accept(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
 
-        let intent = if self.cancels(ring) { Intent::CancelLeave } else { Intent::Other };
+        let intent = if self.is_cancelling_leave(ring) { cancel::Intent::CancelLeave } else { cancel::Intent::Other };
         let message = cancel::message(&ring.config, intent, step);
         for voter in ring.voters() {
             if voter != self.own.name && !proposal.has_voted(&voter, &ring.generations) {
@@ -214,7 +214,7 @@ impl RingConsensus {
         let voters = ring.voters();
 
         // Taking a leave back may need a promise from every voter, not only from a majority: `cancel` explains why.
-        if self.cancels(ring) && proposal.is_in_phase_one() {
+        if self.is_cancelling_leave(ring) && proposal.is_in_phase_one() {
             let promises = proposal.vote_count(&voters, &ring.generations);
             if !cancel::is_allowed(&ring.config, promises) {
                 return None;
@@ -233,7 +233,7 @@ impl RingConsensus {
         let Some(ring) = &mut self.ring else { return };
 
         // A config that a voter has accepted may already be decided, so it takes precedence over this node's move.
-        let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
+        let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed_slots);
         let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
             ring.proposer.abandon_running();
             return;
@@ -359,5 +359,5 @@ impl RingConsensus {
 
 /// The effect that sends a step of the vote on the next config.
 pub(super) fn vote(ring: &RingState, to: &NodeName, step: VoteStep) -> RingEffect {
-    send(to, cancel::message(&ring.config, Intent::Other, step))
+    send(to, cancel::message(&ring.config, cancel::Intent::Other, step))
 }

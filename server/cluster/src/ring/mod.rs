@@ -343,7 +343,7 @@ impl RingConsensus {
             ring.removals.insert(name);
             // Failures of earlier proposals do not count against this one.
             if ring.proposer.is_idle() {
-                ring.attempts = 0;
+                ring.failed_attempts = 0;
             }
         }
         self.schedule_proposal(now, out);

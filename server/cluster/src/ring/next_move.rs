@@ -61,7 +61,11 @@ impl RingConsensus {
     pub(super) fn desired_move(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref().filter(|_| self.is_member())?;
         if let Some(mover) = change::mover(&ring.config) {
-            return if self.cancels(ring) { Some(RingMove::Abort) } else { self.end_of_move(now, ring, mover) };
+            return if self.is_cancelling_leave(ring) {
+                Some(RingMove::Abort)
+            } else {
+                self.end_of_move(now, ring, mover)
+            };
         }
 
         if let Some(name) = self.next_leaver(now, ring) {

@@ -20,7 +20,7 @@ impl RingConsensus {
         if !self.is_member() {
             self.search.get_or_insert_with(|| RingSearch::new(now, now));
         } else if let Some(ring) = &mut self.ring {
-            ring.stays = true;
+            ring.has_withdrawn_leave = true;
             // Promises that were given for another purpose do not prove that their voters know this move.
             ring.proposer.abandon_running();
         }
@@ -32,7 +32,7 @@ impl RingConsensus {
     /// votes only after it has heard enough of the others.
     pub fn cannot_agree(&self) -> bool {
         let Some(ring) = &self.ring else { return false };
-        !ring.proposer.is_idle() && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
+        !ring.proposer.is_idle() && !self.is_cancelling_leave(ring) && ring.failed_attempts >= FAILED_PROPOSALS_MAX
     }
 
     /// Continues without these members, under a new ring id and without a vote. The other members follow.

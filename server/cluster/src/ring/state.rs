@@ -45,14 +45,14 @@ const COLLECTORS: usize = 2;
 pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
     /// The slots that this config has removed. The next newcomer must not reuse them.
-    pub(super) freed: Vec<Slot>,
+    pub(super) freed_slots: Vec<Slot>,
     /// The latest known generation of each member that has reported one.
     pub(super) generations: LiteMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
     pub(super) proposer: Proposer,
     /// How many attempts in a row have failed.
-    pub(super) attempts: u32,
+    pub(super) failed_attempts: u32,
     /// The highest Paxos round that this node has seen. Its next proposal uses a higher one.
     pub(super) round: u64,
     pub(super) joins: LiteMap<NodeName, JoinRequest>,
@@ -68,7 +68,7 @@ pub(super) struct RingState {
     /// The absent members that are loading their saved items.
     pub(super) loading: LoadingNodes,
     /// Whether this node has withdrawn its request to leave. It is reset when the leave is aborted or completed.
-    pub(super) stays: bool,
+    pub(super) has_withdrawn_leave: bool,
     announcement: Option<Announcement>,
 }
 
@@ -84,12 +84,12 @@ impl RingState {
     pub(super) fn new(config: Arc<RingConfig>) -> Self {
         Self {
             config,
-            freed: Vec::new(),
+            freed_slots: Vec::new(),
             generations: LiteMap::new(),
             acceptor: Acceptor::default(),
             voting_right: VotingRight::None,
             proposer: Proposer::Idle,
-            attempts: 0,
+            failed_attempts: 0,
             round: 0,
             joins: LiteMap::new(),
             removals: BTreeSet::new(),
@@ -97,7 +97,7 @@ impl RingState {
             absent: LiteMap::new(),
             awaited_at: LiteMap::new(),
             loading: LoadingNodes::default(),
-            stays: false,
+            has_withdrawn_leave: false,
             announcement: None,
         }
     }
@@ -105,7 +105,7 @@ impl RingState {
     /// Takes over the open requests and what is known about the members. Votes and `synced` apply to one epoch only.
     fn inherit(&mut self, old: Self, me: &NodeName) {
         let is_removed = |slot: &Slot| self.config.member(*slot).is_none();
-        self.freed = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();
+        self.freed_slots = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();
 
         let is_member = |name: &NodeName| self.config.member_named(name).is_some();
         self.generations = old.generations.into_iter().filter(|(name, _)| is_member(name)).collect();
@@ -115,7 +115,7 @@ impl RingState {
         self.absent = old.absent;
         self.awaited_at = old.awaited_at;
         self.loading = old.loading;
-        self.stays = old.stays && !cancel::is_leaving(&old.config, me);
+        self.has_withdrawn_leave = old.has_withdrawn_leave && !cancel::is_leaving(&old.config, me);
     }
 
     pub(super) fn may_vote(&self) -> bool {

@@ -71,7 +71,7 @@ impl LocalCopies {
     fn check_changed(&mut self) {
         let acknowledged_by = self.saved.acknowledged_by();
         for partition in std::mem::take(&mut self.changed) {
-            if self.recovery.is_uncovered(partition, acknowledged_by, status_in(&self.last_statuses)) {
+            if self.recovery.must_be_emptied(partition, acknowledged_by, status_in(&self.last_statuses)) {
                 self.discard(partition);
             }
             if self.recovery.is_fetched(partition, acknowledged_by, status_in(&self.last_statuses)) {

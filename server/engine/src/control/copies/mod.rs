@@ -311,7 +311,7 @@ impl LocalCopies {
             self.recovery.require_all_reachable(partition);
         }
         if let Some(quorum) = self.saved.quorum(partition) {
-            self.recovery.require_cover(partition, quorum.clone());
+            self.recovery.require_saved_quorum(partition, quorum.clone());
         }
     }
 

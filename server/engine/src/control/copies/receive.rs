@@ -92,7 +92,7 @@ impl LocalCopies {
         self.refuse_restarted_partitions(&mut page, &fetch);
 
         for (token, version) in refused {
-            self.recovery.on_refused(token, version);
+            self.recovery.on_entry_refused(token, version);
         }
 
         self.inherit_promises(&page);
