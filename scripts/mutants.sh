@@ -164,8 +164,8 @@ mutant saved_copy_needs_no_witness planned_stops/a_member_keeps server/cluster/s
   'vouchers_needed: needed,' \
   'vouchers_needed: 0,'
 mutant saved_copies_ignore_level_one planned_stops/two_of_three server/cluster/src/saved_copies.rs \
-  'if single_copies {' \
-  'if false && single_copies {'
+  'AcknowledgedBy::OneReplica => self.for_one_replica,' \
+  'AcknowledgedBy::OneReplica => self.for_majority,'
 mutant contested_write_kept planned_stops/a_sloppy_write server/engine/src/control/copies/receive.rs \
   'if self.saved.knows_single_copies() && ' \
   'if false && self.saved.knows_single_copies() && '
@@ -347,8 +347,8 @@ mutant stops_without_replacing reconfiguration/all_nodes_are_replaced server/clu
   'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
 mutant drops_replica_without_all reconfiguration/no_replica_is_dropped server/cluster/src/ring/next_move.rs \
-  'let is_needed = |name: &NodeName| needs_all || *name == mover.name;' \
-  'let is_needed = |name: &NodeName| *name == mover.name;'
+  'needs_all || *name == mover.name' \
+  '*name == mover.name'
 mutant stops_without_copies restarts/a_stop_waits_until server/cluster/src/departure.rs \
   'let needed = needed_to_stop(replica_count);' \
   'let needed = 0;'
@@ -455,8 +455,8 @@ mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_
   'ctx.shared.flushes().merge_page(&page);' \
   'ctx.shared.flushes().merge(page.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/cluster/src/prefix_retention.rs \
-  'if compared.is_none_or(|compared| compared <= batch.begins) {' \
-  'if compared.is_none() || now <= batch.begins {'
+  'if compared_at.is_none_or(|at| at <= retiring.begins) {' \
+  'if compared_at.is_none() || now <= retiring.begins {'
 mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node server/engine/src/worker/command/flush_support.rs \
   ' || self.reported.get(slot) == Some(&false)' \
   ''
@@ -939,7 +939,7 @@ mutant quiet_opcode_ignored connection_order/no_write server/engine/src/worker/r
 
 # Cluster time does not drift.
 mutant delayed_sample_followed clocks/hangs_beside server/cluster/src/clocks.rs \
-  'sample.nearest(sample.base_ms, own)' \
+  'sample.nearest(sample.base_ms, own_base)' \
   'sample.base_ms'
 mutant shared_error_stays clocks/an_error_that_all server/engine/src/control/clocks.rs \
   'clock.slew(now.mono, &self.clocks, shared, effects);' \
