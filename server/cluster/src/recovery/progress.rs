@@ -92,7 +92,7 @@ pub(super) struct PartitionRecovery {
     /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
     pub(super) watched: Option<Arc<()>>,
     /// The fetched entries that this node could not store. Their tokens are among those collected from the sources, so
-    /// the limit of those bounds them too.
+    /// the limit of those bounds what each attempt adds.
     pub(super) refused_entries: BTreeMap<Token, Version>,
     pub(super) last_entries: LastEntries,
     /// The stream with a fetch in flight.
