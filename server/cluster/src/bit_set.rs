@@ -4,10 +4,19 @@ use std::ops::{BitAnd, BitOr, BitOrAssign, Sub};
 
 /// A set of indexes below 64. As with the standard sets, `|` is the union, `&` the intersection and `-` the difference.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct BitSet(u64);
+pub struct BitSet(u64);
 
 impl BitSet {
-    pub(crate) const EMPTY: Self = Self(0);
+    /// All indexes are below this one.
+    pub const CAPACITY: usize = u64::BITS as usize;
+
+    /// The set without an index.
+    pub const EMPTY: Self = Self(0);
+
+    /// The set of all indexes below `end`, which is not zero.
+    pub const fn all_below(end: usize) -> Self {
+        Self(u64::MAX >> (Self::CAPACITY - end))
+    }
 
     /// The set with only this index.
     #[inline]
@@ -21,8 +30,9 @@ impl BitSet {
         self.0
     }
 
+    /// Whether the set has no index.
     #[inline]
-    pub(crate) fn is_empty(self) -> bool {
+    pub fn is_empty(self) -> bool {
         self.0 == 0
     }
 
@@ -31,8 +41,9 @@ impl BitSet {
         self.0.count_ones()
     }
 
+    /// Whether the set has this index.
     #[inline]
-    pub(crate) fn contains(self, index: usize) -> bool {
+    pub fn contains(self, index: usize) -> bool {
         self.intersects(Self::of(index))
     }
 
@@ -47,7 +58,7 @@ impl BitSet {
 
     /// The lowest index in the set.
     #[inline]
-    pub(crate) fn first(self) -> Option<usize> {
+    pub fn first(self) -> Option<usize> {
         if self.is_empty() { None } else { Some(self.0.trailing_zeros() as usize) }
     }
 
@@ -57,13 +68,23 @@ impl BitSet {
         self.0.trailing_ones() as usize
     }
 
+    /// Adds an index.
     #[inline]
-    pub(crate) fn insert(&mut self, index: usize) {
+    pub fn insert(&mut self, index: usize) {
         self.0 |= 1 << index;
     }
 
+    /// Removes the lowest index, and returns it. The set must not be empty.
     #[inline]
-    pub(crate) fn remove(&mut self, index: usize) {
+    pub fn take_first(&mut self) -> usize {
+        let first = self.0.trailing_zeros() as usize;
+        self.0 &= self.0 - 1;
+        first
+    }
+
+    /// Removes an index.
+    #[inline]
+    pub fn remove(&mut self, index: usize) {
         self.0 &= !(1 << index);
     }
 }

@@ -20,7 +20,7 @@
 
 pub mod availability;
 pub mod batch;
-mod bit_set;
+pub mod bit_set;
 pub mod clock;
 pub mod clocks;
 pub mod departure;

@@ -3,7 +3,6 @@
 //! This layer must not know what an operation does.
 
 pub(crate) mod access;
-mod bit_set;
 pub(crate) mod block;
 pub(crate) mod calls;
 pub(crate) mod context;

@@ -2,9 +2,8 @@
 //!
 //! Entries are allocated in chunks. An empty chunk frees its memory, except for a few that are kept for the next values.
 
+use memring_cluster::bit_set::BitSet;
 use memring_store::buffer_pool::POOLED_BYTES;
-
-use super::bit_set::BitSet;
 
 /// Chunks come and go with each burst of requests. The allocator returns larger ones to the system at once, so they
 /// would cost page faults each time.
@@ -81,9 +80,8 @@ impl<T> Slab<T> {
             self.spares.retain(|spare| *spare != number);
         }
 
-        let at = chunk.vacant.lowest();
+        let at = chunk.vacant.take_first();
         debug_assert!(chunk.entries[at].value.is_none(), "a vacant entry has no value");
-        chunk.vacant.remove_lowest();
         if chunk.vacant.is_empty() {
             self.non_full.pop();
         }

@@ -6,11 +6,11 @@
 
 use std::collections::VecDeque;
 
+use memring_cluster::bit_set::BitSet;
 use memring_cluster::now::Mono;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Ballot;
 
-use super::bit_set::BitSet;
 use super::ops::OpId;
 
 /// The owner of a timer.
@@ -238,7 +238,7 @@ impl Timers {
     /// The first bucket in time that is not empty. All of a lower level comes before all of a higher one.
     fn first(&self) -> Option<BucketId> {
         let level = self.occupied.iter().position(|buckets| !buckets.is_empty())?;
-        Some(BucketId { level, index: self.occupied[level].lowest() })
+        Some(BucketId { level, index: self.occupied[level].first()? })
     }
 
     /// Returns the first and the last microsecond of a bucket.
