@@ -11,6 +11,7 @@ use crate::Store;
 use crate::config::MEMORY_LIMIT_MIN_BYTES;
 use crate::memory::MemoryShare;
 use crate::records::AccessContext;
+use crate::shard::eviction::spare_bytes_max;
 
 /// The most records that a shrinking shard drops before its lock is released for a moment.
 const SHRINK_STEP_RECORDS: usize = 256;
@@ -98,8 +99,8 @@ impl Store {
         }
     }
 
-    /// Shrinks shards until the account has no debt. They first return unused budget. Then the largest ones evict,
-    /// and `debtor`, which overdrew the account, evicts last.
+    /// Shrinks shards until the account has no debt. They first return unused budget, and drop spare copies. Then the
+    /// largest ones evict, and `debtor`, which overdrew the account, evicts last.
     #[cold]
     pub(crate) fn repay_debt(&self, ctx: AccessContext, debtor: Option<usize>) {
         // Two threads that repay the same debt would evict twice as much.
@@ -111,6 +112,8 @@ impl Store {
             shard.lock().release_unused();
         }
 
+        self.repay_with_spares(ctx);
+
         let mut can_continue = true;
         while self.account.debt() > 0 && can_continue {
             can_continue = self.shrink_largest(ctx, debtor);
@@ -119,6 +122,47 @@ impl Store {
         if let Some(debtor) = debtor {
             while self.shrink_shard(ctx, debtor, 0) {}
         }
+    }
+
+    /// Drops spare copies in any shard, while there is debt and the store has more of them than a full one keeps. Large
+    /// values are few, so one shard can run out of spare copies long before the others.
+    fn repay_with_spares(&self, ctx: AccessContext) {
+        while let Some(at) = self.shard_with_most_excess_spares() {
+            let debt = self.account.debt();
+            if debt == 0 {
+                // Spare copies are left to pay for the next large value, so that one may overdraw the account too.
+                self.account.take_shortage();
+                return;
+            }
+
+            let mut shard = self.shards[at].lock();
+            let has_progressed = shard.shed_spares(ctx, debt);
+            shard.release_unused();
+            self.unlock_after_scan(shard);
+
+            if !has_progressed {
+                return;
+            }
+        }
+    }
+
+    /// Returns `None` if the spare copies of all shards together are within their share of the store.
+    fn shard_with_most_excess_spares(&self) -> Option<usize> {
+        let mut total_bytes = 0;
+        let mut most_bytes = 0;
+        let mut chosen = None;
+
+        for (at, shard) in self.shards.iter().enumerate() {
+            let shard = shard.lock();
+            let bytes = shard.entries.spare_bytes();
+            total_bytes += bytes;
+
+            if bytes > most_bytes && shard.entries.has_excess_spares() {
+                most_bytes = bytes;
+                chosen = Some(at);
+            }
+        }
+        chosen.filter(|_| total_bytes > spare_bytes_max(self.account.limit_bytes()))
     }
 
     /// Shrinks the shards with the highest budgets by one step. Returns whether any has further to go.

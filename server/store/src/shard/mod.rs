@@ -221,6 +221,11 @@ impl Shard {
         self.evictor.shrink_towards(&mut self.entries, ctx, budget, records_max)
     }
 
+    /// See [`Evictor::shed_spares`].
+    pub(super) fn shed_spares(&mut self, ctx: AccessContext, bytes: usize) -> bool {
+        self.evictor.shed_spares(&mut self.entries, ctx, bytes)
+    }
+
     /// See [`Evictor::gather_spares`].
     pub(super) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
         self.evictor.gather_spares(&mut self.entries, ctx)

@@ -22,7 +22,7 @@ use crate::replication::{KeeperRanks, Spares};
 
 /// Hot spare copies may take the store's memory divided by this. Hits grow with about the logarithm of the memory, so
 /// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
-const HOT_SPARES_DIVISOR: usize = 20;
+pub(super) const HOT_SPARES_DIVISOR: usize = 20;
 
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {

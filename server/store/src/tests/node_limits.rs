@@ -93,3 +93,24 @@ fn hot_spare_copies_keep_a_twentieth_of_the_store_although_one_exceeds_that_of_i
         assert_eq!(store.spare_copies().spare_count(), fitting as u64, "of {offered}");
     }
 }
+
+#[test]
+fn no_last_copy_is_evicted_while_other_shards_hold_more_spare_copies_than_their_share() {
+    let store = replica();
+    let entry = item_of(version_at(at(0)), &vec![7; CHUNK], Expiry::NEVER);
+
+    // Half of the shards get all kept chunks, and the others only spare copies.
+    let is_in_lower_half = |key: &Key| store.shard_of(key.partition()) < 4;
+    let spare = keys("spare", true).filter(|key| !is_in_lower_half(key));
+    let kept = keys("kept", false).filter(is_in_lower_half);
+
+    for (spare, kept) in spare.zip(kept).take(MEMORY / CHUNK * 4 / 5) {
+        store.apply(at(0), &spare, None, &entry);
+        store.apply(at(0), &kept, None, &entry);
+    }
+
+    let stats = store.stats();
+    assert_eq!(stats.evictions, 0);
+    assert!(stats.used_bytes as usize <= MEMORY, "{stats:?}");
+    assert!(store.spare_copies().spare_count() as usize * CHUNK > MEMORY / 20, "the rest of the memory is still used");
+}

@@ -24,6 +24,7 @@ mod valueless;
 
 pub(super) use self::placement::Placement;
 pub(super) use self::policies::PoolPolicies;
+pub(crate) use self::spare_queues::spare_bytes_max;
 use super::compactor::Compactor;
 use crate::records::Evictions;
 

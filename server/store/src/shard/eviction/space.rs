@@ -166,6 +166,16 @@ impl Evictor {
         true
     }
 
+    /// Drops about `bytes` of the spare copies that exceed their share, and evicts nothing else. Returns whether any
+    /// record was moved or dropped.
+    pub(in crate::shard) fn shed_spares(&mut self, entries: &mut Entries, ctx: AccessContext, bytes: usize) -> bool {
+        let target = entries.spare_bytes().saturating_sub(bytes);
+        let mut work = EvictionWork { quota: RESCUE_BYTES_MIN, is_in_advance: true, ..EvictionWork::default() };
+
+        while entries.spare_bytes() > target && !work.is_exhausted() && self.shed_spare(entries, ctx, &mut work) {}
+        work.changed
+    }
+
     /// Shrinks towards a lower budget, with the work of dropping up to `records_max` records. Returns true once the
     /// budget is met or nothing is left to drop.
     pub(in crate::shard) fn shrink_towards(

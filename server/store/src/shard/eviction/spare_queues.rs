@@ -6,9 +6,15 @@ use super::evict::EvictionWork;
 use super::placement::Placement;
 use crate::records::{AccessContext, Addr, Queue};
 use crate::shard::entries::Entries;
+use crate::shard::spares::HOT_SPARES_DIVISOR;
 
 /// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
 const SMALL_DIVISOR: usize = 100;
+
+/// Returns the bytes of new and hot spare copies that a full store keeps.
+pub(crate) fn spare_bytes_max(limit_bytes: usize) -> usize {
+    limit_bytes / SMALL_DIVISOR + limit_bytes / HOT_SPARES_DIVISOR
+}
 
 /// What the rules of spare copies make of the oldest record of a queue.
 pub(super) enum SpareAction {
@@ -103,8 +109,15 @@ impl Evictor {
 }
 
 impl Entries {
+    pub(crate) fn spare_bytes(&self) -> usize {
+        if self.spares.is_none() {
+            return 0;
+        }
+        self.table.log(Queue::SPARE_SMALL).weight() + self.table.log(Queue::SPARE_MAIN).weight()
+    }
+
     /// Whether the next eviction takes a spare copy.
-    pub(super) fn has_excess_spares(&self) -> bool {
+    pub(crate) fn has_excess_spares(&self) -> bool {
         self.spares.is_some() && self.excess_spares().is_some()
     }
 
