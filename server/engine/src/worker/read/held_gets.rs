@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::COMPARED_KEYS_MAX;
 
-use super::values::KEY_IS_LEGAL;
+use super::rules::KEY_IS_LEGAL;
 use crate::effect::Ticket;
 
 /// The keys of successive gets share a buffer of this size. One get in flight keeps all of it allocated.

@@ -5,7 +5,7 @@ use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::confirmation::Confirmation;
-use super::values::KEY_IS_LEGAL;
+use super::rules::KEY_IS_LEGAL;
 use crate::worker::runtime::context::Context;
 
 /// Only the misses within one shard overlap. This many keys give each of a thread's eight shards about sixteen.

@@ -10,6 +10,8 @@ use crate::worker::runtime::tally::ReadKind;
 /// The most bytes of this node's values in the reply to one get. A longer get is split.
 pub(super) const REPLY_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+pub(super) const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
+
 /// Whether a client watches requests or counts them by prefix. The shortcuts do not report to such a client.
 #[inline(always)]
 pub(crate) fn is_observed(shared: &Shared) -> bool {

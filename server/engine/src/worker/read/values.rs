@@ -7,15 +7,13 @@ use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
 use super::gather::{KeyRead, KeyReads};
-use super::rules::{REPLY_BYTES_MAX, count_answered_key};
+use super::rules::{KEY_IS_LEGAL, REPLY_BYTES_MAX, count_answered_key};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
 
 /// The most that one get could gather if all its values on other nodes had the largest size. Their real sizes are unknown
 /// at its start, so the connection also limits it by those of recent replies.
 const GATHERED_BYTES_MAX: usize = 256 << 20;
-
-pub(super) const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
 
 /// Counts the results of a get or gat, and returns its response.
 pub(super) fn values_response(ctx: &Context<'_>, reads: &mut [KeyRead], with_cas: bool, kind: ReadKind) -> Response {
