@@ -685,6 +685,9 @@ mutant hopeless_write_retried partial_failures/without_a_quorum server/engine/sr
 mutant survivor_stops_serving partial_failures/at_level_one_a_survivor server/engine/src/control/copies/mod.rs \
   'set_unverified(partition, true)' \
   'set_unverified(partition, false)'
+mutant unverified_writer_passed_over partial_failures/at_level_one_a_survivor server/engine/src/worker/read/gather.rs \
+  'if is_incomplete && self.has_just_written(key, from) {' \
+  'if false && is_incomplete && self.has_just_written(key, from) {'
 
 # Eviction that does not see what is in use.
 mutant failed_add_is_no_use uses/every_kind server/engine/src/worker/write/apply.rs \

@@ -174,6 +174,12 @@ fn at_level_one_a_survivor_serves_while_it_verifies_its_copies() {
         cluster.set(node, &key, "1");
     }
 
+    // Another copy can become complete at any moment, and would then answer without the write.
+    cluster.set(0, "own", "1");
+    let messages_before = cluster.read_messages();
+    assert_eq!(cluster.get(0, "own").unwrap(), "1");
+    assert_eq!(cluster.read_messages(), messages_before, "the copy that has just taken the write answers");
+
     for _ in 0..80 {
         keys().for_each(|key| assert_eq!(cluster.get(0, &key).unwrap(), "1"));
         cluster.run_for(millis(500));

@@ -399,6 +399,15 @@ impl ReadOp {
         self.may_have_moved |= matches!(refusal, Refusal::Epoch(Epoch(1..)) | Refusal::NotReplica);
     }
 
+    /// Goes to the last resort without querying the remaining replicas. Call it when a replica that has just taken a
+    /// write has refused the read: another copy may have become complete since then, without that write.
+    #[cold]
+    pub fn skip_to_last_resort(&mut self) {
+        if self.may_try_last_resort() && self.successors.is_empty() {
+            self.queried = self.candidates.len();
+        }
+    }
+
     /// Records that a replica could not be queried, or will not answer.
     pub fn on_lost(&mut self, from: Slot) {
         // `Busy` stands for any refusal that does not dispute the placement.
@@ -532,8 +541,7 @@ impl ReadOp {
     /// Starts again with the first candidate, if one copy is enough and all have refused or are lost.
     #[cold]
     fn last_resort(&mut self) -> Option<usize> {
-        let may_help = self.miss_retry == MissRetry::IfMissing && self.has_met_recovery && !self.may_have_moved;
-        if !may_help || self.is_last_resort || self.has_tried_successor {
+        if !self.may_try_last_resort() {
             return None;
         }
 
@@ -541,6 +549,11 @@ impl ReadOp {
         self.queried = 0;
         self.stalled = BitSet::EMPTY;
         self.next_candidate()
+    }
+
+    fn may_try_last_resort(&self) -> bool {
+        let may_help = self.miss_retry == MissRetry::IfMissing && self.has_met_recovery && !self.may_have_moved;
+        may_help && !self.is_last_resort && !self.has_tried_successor
     }
 
     /// Makes a successor the next candidate. Its copy is enough, so no staying replica has to answer.
@@ -669,6 +682,23 @@ mod tests {
 
     fn steps(op: &mut ReadOp) -> Vec<ReadStep> {
         std::iter::from_fn(|| op.next_step()).collect()
+    }
+
+    #[test]
+    fn only_a_read_of_one_copy_skips_to_the_last_resort_and_only_once() {
+        let refuse_and_skip = |op: &mut ReadOp| {
+            op.on_result(slot(0), ReadResult::Refused(Refusal::Recovering));
+            op.skip_to_last_resort();
+            (steps(op), op.is_last_resort())
+        };
+        let query = |number| vec![ReadStep::Query(slot(number), ReadMode::Value)];
+
+        let (mut op, _) = read(1);
+        assert_eq!(refuse_and_skip(&mut op), (query(0), true));
+        assert_eq!(refuse_and_skip(&mut op), (query(1), true));
+
+        let (mut op, _) = read(2);
+        assert_eq!(refuse_and_skip(&mut op), (query(2), false));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use memring_cluster::read::{ReadOp, ReadStep, staying_answers_needed};
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{ReadMode, ReadResult};
+use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::Slot;
 use memring_store::MissReason;
 use smallvec::SmallVec;
@@ -260,12 +260,30 @@ impl<'a> KeyReader<'a> {
             {
                 op.prefer(leader);
             }
-            op.on_result(slot, replica::or_from_disk(result, self.from_disk));
+            self.on_result(key, op, slot, replica::or_from_disk(result, self.from_disk));
         } else if op.is_miss_acceptable() && self.shared.peers.is_silent(self.topology, slot) {
             op.on_lost(slot);
         } else {
             self.queries.push(slot, options, read_id, key);
         }
+    }
+
+    /// Passes a replica's reply or refusal to the read of a key.
+    #[inline(always)]
+    pub(super) fn on_result(&self, key: &Key, op: &mut ReadOp, from: Slot, result: ReadResult) {
+        let is_incomplete = matches!(result, ReadResult::Refused(Refusal::Recovering));
+        op.on_result(from, result);
+
+        if is_incomplete && self.has_just_written(key, from) {
+            op.skip_to_last_resort();
+        }
+    }
+
+    /// Whether a replica has just taken a write of this node's clients in the key's partition.
+    #[cold]
+    fn has_just_written(&self, key: &Key, slot: Slot) -> bool {
+        let writer = self.shared.roles.writer(key.partition());
+        writer.is_some_and(|writer| writer.slot == slot && writer.is_ahead(self.now.mono))
     }
 
     /// Queries one more replica than the read needs, if one is left and the hedging budget allows it.

@@ -299,8 +299,9 @@ impl<M> Reads<M> {
             self.queries.history.on_value(entry.value_len());
         }
 
-        op.on_result(from, result);
-        let next = KeyReader::new(ctx, is_access, &mut self.queries).advance(read_id, read);
+        let mut reader = KeyReader::new(ctx, is_access, &mut self.queries);
+        reader.on_result(&read.key, op, from, result);
+        let next = reader.advance(read_id, read);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);
     }

@@ -328,6 +328,10 @@ impl<P> Writes<P> {
     fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: Outcome) {
         let Some(write) = self.writes.close(id, ctx) else { return };
         if Some(from) == ctx.topology.me() {
+            // Reads would otherwise prefer any complete copy to this one, which is being verified.
+            if write.is_last_resort {
+                ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
+            }
             return self.succeed(write, outcome);
         }
 
