@@ -7,7 +7,8 @@
 //!
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
 //! this one has not received or has evicted. So one more replica is queried, and the newer reply counts. If no
-//! copy is complete, the read starts again as a *last resort*, which accepts a copy that is being verified.
+//! copy is complete, the read starts again as a *last resort*, which accepts a copy that is being verified. It
+//! does so at once if such a copy has just taken a write, which a complete copy may lack.
 //!
 //! A replica with a witness record counts like any other, and the read goes on until a replica has sent the value. If
 //! none has it, the read is a miss.
