@@ -269,10 +269,10 @@ mutant nothing_compared_after_a_heal repair/copies_that_differ server/engine/src
 
 # Attempts of a write that was tried again.
 mutant late_attempts_ordered a_set_that_was_passed_over server/engine/src/worker/write/leader.rs \
-  'if term.ballot > write.request.upto {' \
+  'if write.request.terms.ends_before(term.ballot) {' \
   'if false {'
 mutant later_attempts_in_old_terms rules/a_write_that_is_tried_again server/engine/src/worker/write/leader.rs \
-  'if term.ballot <= write.request.above {' \
+  'if write.request.terms.starts_after(term.ballot) {' \
   'if false {'
 
 # Leases: who is told to fetch a value anew.
@@ -863,7 +863,7 @@ mutant voided_set_repeated short_writes/a_set_that_a_lookup server/engine/src/wo
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_repeated retries/a_retried_delete server/engine/src/worker/write/attempt.rs \
-  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds server/engine/src/worker/write/apply.rs \
   'change == KeyChange::Keep && may_have_attempt' \
@@ -872,13 +872,13 @@ mutant voided_set_in_seeds sim server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_in_seeds sim server/engine/src/worker/write/attempt.rs \
-  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant voided_set_in_races races/a_set server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_in_races races/a_set server/engine/src/worker/write/attempt.rs \
-  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant lineage_not_kept short_writes/a_voided_set_succeeds server/engine/src/state/copies/lineage.rs \
   'self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage })' \
@@ -1083,10 +1083,10 @@ mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/re
   'progress.common_promise()' \
   'Ballot::NONE'
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late server/engine/src/worker/write/attempt.rs \
-  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
+  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })' \
   'None'
 mutant late_attempt_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/attempt.rs \
-  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
+  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })' \
   'None'
 mutant same_token_hides_write level_one/a_client_reads_a_value server/engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \

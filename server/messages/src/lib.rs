@@ -34,6 +34,6 @@ pub use self::refounding::{AbsenceTimeouts, Refounding};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{
-    AttemptStamp, BATCH_MUTATIONS_MAX, Mutations, PartialEntry, PartialReplicate, Replicate, ReplicateRef,
+    AttemptStamp, BATCH_MUTATIONS_MAX, Mutations, PartialEntry, PartialReplicate, Replicate, ReplicateRef, TermRange,
     WriteRequest, WriteSource,
 };

@@ -35,10 +35,8 @@ pub struct WriteRequest {
     pub copies: u8,
     /// Whether to relay the write or take the partition over, because the sender cannot reach its leader.
     pub takeover: bool,
-    /// Only a term above this ballot may order the attempt. That ends the terms of earlier attempts.
-    pub above: Ballot,
-    /// Only a term up to this ballot may order the attempt, so it has no effect if it arrives after its retry.
-    pub upto: Ballot,
+    /// The terms in which a leader may order the attempt.
+    pub terms: TermRange,
     /// How long the sender will wait.
     pub timeout_ms: u32,
     /// Who has asked for the write.
@@ -49,6 +47,47 @@ pub struct WriteRequest {
     pub wants_value: bool,
     /// Whether to redirect a set or delete at level one, if another replica leads, and to refuse it if the copy is isolated.
     pub prefers_leader: bool,
+}
+
+/// The terms in which a leader may order one attempt of a write.
+///
+/// A lost attempt may still arrive, and must not overwrite a newer write. So its retry gets a range of later terms.
+/// Ordering the retry takes a new term, which ends all terms in which the lost attempt could be ordered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct TermRange {
+    /// The last ballot before the range. An earlier attempt may be ordered up to this one.
+    pub after: Ballot,
+    /// The last ballot in the range.
+    pub last: Ballot,
+}
+
+impl TermRange {
+    /// The range of a write before its first attempt.
+    pub const EMPTY: Self = Self { after: Ballot::NONE, last: Ballot::NONE };
+
+    /// Whether the term of this ballot is too early to order the attempt.
+    #[inline]
+    pub fn starts_after(self, ballot: Ballot) -> bool {
+        ballot <= self.after
+    }
+
+    /// Whether the term of this ballot is too late to order the attempt.
+    #[inline]
+    pub fn ends_before(self, ballot: Ballot) -> bool {
+        ballot > self.last
+    }
+
+    /// Adds all terms up to this ballot.
+    #[inline]
+    pub fn extend_to(&mut self, ballot: Ballot) {
+        self.last = self.last.max(ballot);
+    }
+
+    /// Leaves the present terms to an attempt that was lost. The range is then empty until it is extended.
+    #[inline]
+    pub fn skip_present_terms(&mut self) {
+        self.after = self.last;
+    }
 }
 
 /// The stamp of a write's version, if its coordinator chooses it. An attempt that is delayed then keeps its place in the

@@ -105,7 +105,7 @@ fn is_request_within(horizon: Horizon, request: &Request) -> bool {
         Request::Partial(partial) => horizon.version(partial.version),
         Request::Write(write) => {
             let is_plausible = |attempt: AttemptStamp| horizon.stamp(attempt.stamp) && horizon.ballot(attempt.ballot);
-            horizon.ballot(write.above) && horizon.stamp(write.id.0) && write.stamp.is_none_or(is_plausible)
+            horizon.ballot(write.terms.after) && horizon.stamp(write.id.0) && write.stamp.is_none_or(is_plausible)
         }
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),

@@ -14,7 +14,7 @@ use super::downgrade::downgrade;
 use super::*;
 use crate::{
     AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,
-    ListVersion, Mutations, Replicate, StatsReply, WriteId, WriteRequest, WriteSource,
+    ListVersion, Mutations, Replicate, StatsReply, TermRange, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -43,8 +43,7 @@ fn mirrors_delete() -> WriteRequest {
         mutations: Mutations::One(Mutation::Remove(RemoveMutation::default())),
         copies: 2,
         takeover: false,
-        above: Ballot::NONE,
-        upto: Ballot(9),
+        terms: TermRange { after: Ballot::NONE, last: Ballot(9) },
         timeout_ms: 3000,
         source: WriteSource::Mirror,
         offered_by: Some(slot()),

@@ -5,7 +5,7 @@ use memring_protocol::message::{self as published, Mutation, Resend};
 use memring_protocol::version::Stamp;
 
 use crate::lineage::{Lineage, WriteId};
-use crate::write::{Mutations, PartialEntry, Replicate, ReplicateRef, WriteRequest, WriteSource};
+use crate::write::{Mutations, PartialEntry, Replicate, ReplicateRef, TermRange, WriteRequest, WriteSource};
 
 #[inline(always)]
 pub(crate) fn publish(request: &WriteRequest) -> OutgoingWrite<'_> {
@@ -19,8 +19,8 @@ pub(crate) fn publish(request: &WriteRequest) -> OutgoingWrite<'_> {
         mutation,
         copies: request.copies,
         takeover: request.takeover,
-        above: request.above,
-        upto: request.upto,
+        above: request.terms.after,
+        upto: request.terms.last,
         timeout_ms: request.timeout_ms | value_flag | leader_flag,
         is_background: request.source.is_background(),
         offered_by: request.offered_by,
@@ -48,8 +48,7 @@ pub(super) fn interpret(request: published::WriteRequest) -> WriteRequest {
         mutations: Mutations::One(request.mutation),
         copies: request.copies,
         takeover: request.takeover,
-        above: request.above,
-        upto: request.upto,
+        terms: TermRange { after: request.above, last: request.upto },
         offered_by: request.offered_by,
     }
 }

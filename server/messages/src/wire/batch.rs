@@ -12,7 +12,7 @@ use memring_protocol::version::Ballot;
 use serde::{Deserialize, Serialize};
 
 use crate::lineage::{Retry, WriteId};
-use crate::write::{BATCH_MUTATIONS_MAX, Mutations, WriteRequest, WriteSource};
+use crate::write::{BATCH_MUTATIONS_MAX, Mutations, TermRange, WriteRequest, WriteSource};
 
 /// The fields of a [`WriteRequest`] that a batch uses. It comes from a client, and is never a short write.
 ///
@@ -41,15 +41,15 @@ pub(super) fn encode_request(
     let mut mutations = BytesMut::new();
     encode_mutations(write.mutations.all(), &mut mutations)?;
 
-    let WriteRequest { id, retry, epoch, ref key, copies, takeover, above, upto, timeout_ms, .. } = *write;
+    let WriteRequest { id, retry, epoch, ref key, copies, takeover, terms, timeout_ms, .. } = *write;
     let request = BatchRequest {
         id,
         is_retry: retry.is_some(),
         epoch,
         copies,
         takeover,
-        above,
-        upto,
+        above: terms.after,
+        upto: terms.last,
         timeout_ms,
         key: key.as_bytes().to_vec(),
         mutations: mutations.freeze(),
@@ -75,8 +75,7 @@ pub(super) fn decode_request(body: &[u8]) -> Result<WriteRequest, FrameError> {
         mutations: Mutations::Batch(mutations.into()),
         copies,
         takeover,
-        above,
-        upto,
+        terms: TermRange { after: above, last: upto },
         timeout_ms,
         source: WriteSource::Client,
         offered_by: None,

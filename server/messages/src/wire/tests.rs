@@ -12,7 +12,7 @@ use super::*;
 use crate::runs::{RunQuery, RunReport, SeenMembers};
 use crate::{
     AbsenceTimeouts, AttemptStamp, BATCH_MUTATIONS_MAX, Lineage, LineageQuery, LineageRecord, LinkReport, Mutations,
-    Parent, PreVote, ReadRequest, Refounding, Reply, Retry, WriteId, WriteRequest, WriteSource,
+    Parent, PreVote, ReadRequest, Refounding, Reply, Retry, TermRange, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -34,8 +34,7 @@ fn write(retry: Option<Retry>) -> Message {
         mutations: Mutations::One(Mutation::Touch(Expiry::NEVER)),
         copies: 2,
         takeover: false,
-        above: Ballot::NONE,
-        upto: Ballot(9),
+        terms: TermRange { after: Ballot::NONE, last: Ballot(9) },
         timeout_ms: 3000,
         source: WriteSource::Client,
         offered_by: None,

@@ -18,7 +18,7 @@ use memring_engine::state::BufferLimits;
 use memring_engine::state::PeerAddresses;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_messages::wire::{decode, encode_for_any_peer as encode};
-use memring_messages::{Message, Mutations, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
+use memring_messages::{Message, Mutations, Replicate, Reply, Request, TermRange, WriteId, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, PeekedWrite, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
@@ -29,7 +29,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::partial::Omission;
 use memring_protocol::ring::{Epoch, NodeName};
-use memring_protocol::version::{Ballot, Version};
+use memring_protocol::version::Version;
 use memring_store::PREFETCH_KEYS_MAX;
 use memring_store::buffer_pool::{buffer, share};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -412,8 +412,7 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
             mutations: Mutations::One(Mutation::Confirm),
             copies: 1,
             takeover: false,
-            above: Ballot::NONE,
-            upto: Ballot::NONE,
+            terms: TermRange::EMPTY,
             timeout_ms: 100,
             source: WriteSource::Client,
             id: WriteId::NONE,

@@ -117,7 +117,7 @@ impl Commands {
 
     fn end_batch(&mut self, tickets: &[Ticket], result: BatchResult) {
         match result {
-            BatchResult::Ended(results) => {
+            BatchResult::PerCommand(results) => {
                 let mut results = results.into_iter();
                 self.deferred.resume(tickets, |_| Plan::Answer(results.next().expect("each command has a result")));
             }

@@ -72,8 +72,8 @@ pub(super) fn apply_ordered(
     fetched: Option<&FetchedLineage>,
     term: Term,
 ) -> ApplyResult {
-    debug_assert!(term.ballot > request.above, "a lost attempt could still be ordered in this term");
-    debug_assert!(term.ballot <= request.upto, "a later attempt could already be ordered in this term");
+    debug_assert!(!request.terms.starts_after(term.ballot), "a lost attempt could still be ordered in this term");
+    debug_assert!(!request.terms.ends_before(term.ballot), "a later attempt could already be ordered in this term");
 
     let write = OrderedWrite { ctx, request, lookup, fetched, term };
     let (updated, applied) = ctx.shared.store.update(ctx.cluster_time(), &request.key, |held| write.decide(held));

@@ -1,4 +1,10 @@
-//! Builds the request for each attempt of a write, with what keeps a lost attempt from undoing a later write.
+//! Builds the request for each attempt of a write.
+//!
+//! An attempt that seems lost may still arrive. The request has three safeguards for that:
+//!
+//! - The [`WriteId`] lets the leader recognise a retry, so that the write takes effect once.
+//! - The [`TermRange`](memring_messages::TermRange) keeps a late attempt from being ordered after its retry.
+//! - The [`AttemptStamp`] does the same for a write at level one, which has no leader.
 
 use memring_messages::{AttemptStamp, Features, WriteId, WriteRequest};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp};
@@ -21,39 +27,24 @@ pub(super) fn new_id<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> WriteId {
         return WriteId::NONE;
     }
 
-    // A node outside the ring has no number. The last one is in use only in a ring that can grow no more.
+    // A node outside the ring has no slot. It borrows the last one, which is in use only in a ring of the largest size.
     let slot = ctx.topology.me().or(Slot::new(SLOTS_MAX - 1)).expect("the last slot exists");
     WriteId(ctx.shared.clock.stamp(ctx.cluster_time(), slot, Stamp::ZERO))
-}
-
-#[cold]
-fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
-    let replicas = ctx.current_replicas(write.key.partition());
-    replicas.iter().any(|slot| ctx.shared.features.lacks(ctx.topology, *slot, Features::WRITE_IDS))
 }
 
 /// Records a new attempt in the write, and returns its request.
 #[inline]
 pub(super) fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Destination) -> WriteRequest {
-    debug_assert!(write.above <= write.upto, "the range of ballots only moves up");
-    debug_assert!(
-        write.above == Ballot::NONE || (write.retry.is_some() && may_retry(&write.mutations)),
-        "only a repeatable write goes on after a lost attempt, and it is then in doubt"
-    );
-
     write.sent_to = Some(destination.slot);
     write.attempt = write.attempt.wrapping_add(1);
 
-    // Rounds follow the clock, so this covers all current terms. If it does not, the leader refuses with `Fenced`.
-    let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
-    write.upto = write.upto.max(Ballot::end_of(round));
+    allow_current_terms(ctx, write);
+    write.short_write = offer_short_write(ctx, write, destination.slot);
 
-    let may_offer = Some(destination.slot) != ctx.topology.me() && write.retry.is_none();
-    let offered = write.mutations.one().filter(|_| may_offer);
-    write.short = offered.and_then(|mutation| ShortWrite::offer(ctx, &write.key, mutation, write.copies_requested));
-
-    // An older replica keeps no lineage, so a retry could only end in doubt. A batch must not run twice even then.
-    if write.mutations.one().is_some() && write.retry.is_some() && has_replica_without_ids(ctx, write) {
+    // Beside a replica of an older release, a retry with an id could only end in doubt. A single command is repeated
+    // instead. A batch keeps its id, because it must not run twice.
+    let is_single_command = write.mutations.one().is_some();
+    if is_single_command && write.may_have_run_before() && has_replica_without_ids(ctx, write) {
         write.id = WriteId::NONE;
     }
 
@@ -65,26 +56,57 @@ pub(super) fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destin
         key: write.key.clone(),
         mutations: write.mutations.clone(),
         copies: write.copies_requested,
-        takeover: destination.must_take_over || write.takeover,
-        above: write.above,
+        takeover: destination.must_take_over || write.needs_takeover,
+        terms: write.terms,
         source: write.source,
-        offered_by: write.short.and(ctx.topology.me()),
-        upto: write.upto,
+        offered_by: write.short_write.and(ctx.topology.me()),
         timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32,
         wants_value: write.wants_value,
         prefers_leader: prefers_leader(write),
     }
 }
 
-/// Stamps a set or delete at level one that goes to another node. One with an id needs no stamp.
-#[inline]
-fn stamp_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, to: Slot) -> Option<AttemptStamp> {
-    if write.id != WriteId::NONE || Some(to) == ctx.topology.me() || !is_unordered(write) {
+/// Extends the write's terms to all that can have begun by now. A leader of an even later term refuses the attempt with
+/// `Fenced`, and names its ballot for the next one.
+#[inline(always)]
+fn allow_current_terms<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
+    debug_assert!(write.terms.after <= write.terms.last, "the range of terms only moves up");
+    debug_assert!(
+        write.terms.after == Ballot::NONE || (write.may_have_run_before() && may_retry(&write.mutations)),
+        "only a repeatable write goes on after a lost attempt, and it is then in doubt"
+    );
+
+    let current_round = round_at(ctx.cluster_time()).max(write.terms.after.round());
+    write.terms.extend_to(Ballot::end_of(current_round + ROUNDS_AHEAD));
+}
+
+/// Offers to store the entry on this node, which saves a round trip. A retry leaves all copies to the leader.
+#[inline(always)]
+fn offer_short_write<P>(ctx: &Context<'_>, write: &WriteOp<P>, leader: Slot) -> Option<ShortWrite> {
+    if Some(leader) == ctx.topology.me() || write.may_have_run_before() {
         return None;
     }
 
-    // Repair takes the node in a stamp for the replica that has made the entry, and leaves it to that one to send.
-    write.stamp = ctx.shared.clock.stamp(ctx.cluster_time(), to, Stamp::ZERO);
+    ShortWrite::offer(ctx, &write.key, write.mutations.one()?, write.copies_requested)
+}
+
+#[cold]
+fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
+    let replicas = ctx.current_replicas(write.key.partition());
+    replicas.iter().any(|slot| ctx.shared.features.lacks(ctx.topology, *slot, Features::WRITE_IDS))
+}
+
+/// Stamps a set or delete at level one that goes to another node. One with an id needs no stamp.
+#[inline]
+fn stamp_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, replica: Slot) -> Option<AttemptStamp> {
+    if write.id != WriteId::NONE || Some(replica) == ctx.topology.me() || !is_unordered(write) {
+        return None;
+    }
+
+    // The stamp names the receiver and not this node, because repair expects the named node to have the entry.
+    write.stamp = ctx.shared.clock.stamp(ctx.cluster_time(), replica, Stamp::ZERO);
+
     let ballot = ctx.shared.store.replication().established(write.key.partition());
-    Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })
+    let is_renewed = write.stamp_rejected_by == Some(replica);
+    Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })
 }

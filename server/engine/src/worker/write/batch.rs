@@ -5,7 +5,6 @@
 use memring_messages::Features;
 use memring_protocol::key::Partition;
 use memring_protocol::message::MutationOutcome;
-use memring_protocol::version::Slot;
 
 use super::operation::{WriteOp, WriteResult, after_doubt};
 use crate::worker::runtime::context::Context;
@@ -21,46 +20,53 @@ pub(crate) struct EndedBatch<P> {
 #[derive(Debug)]
 pub(crate) enum BatchResult {
     /// It has run, or may have. There is a result for each command.
-    Ended(Vec<WriteResult>),
-    /// It has not run, and its writes have this result. Its reads need no leader, so they may still succeed.
+    PerCommand(Vec<WriteResult>),
+    /// It has not run, and each of its writes fails with this result. Its reads need no leader, so they may still
+    /// succeed.
     Failed(WriteResult),
     /// It has not run, but its commands may do so one by one.
     Declined,
 }
 
 impl BatchResult {
-    /// `outcomes` is the leader's answer, with an element for each mutation.
+    /// The result of a batch that the leader has applied. `outcomes` has an element for each mutation, which is `None`
+    /// if the leader no longer knows what that command has found.
     pub(super) fn of_outcomes<P>(write: &WriteOp<P>, outcomes: Vec<Option<MutationOutcome>>) -> Self {
         let results = write.mutations.all().iter().zip(outcomes).map(|(mutation, outcome)| match outcome {
-            Some(outcome) if write.retry.is_some() => after_doubt(write, mutation, outcome),
+            Some(outcome) if write.may_have_run_before() => after_doubt(write, mutation, outcome),
             Some(outcome) => WriteResult::Done(outcome),
-            None => WriteResult::Unmet { acknowledged: 0, needed: write.copies },
+            None => write.in_doubt(),
         });
-        Self::Ended(results.collect())
+        Self::PerCommand(results.collect())
     }
 
-    /// An outcome in `result` is the reason for which the whole batch was declined.
-    pub(super) fn of_failure<P>(write: &WriteOp<P>, result: WriteResult) -> Self {
-        let in_doubt = |result| Self::Ended(vec![result; write.mutations.all().len()]);
+    /// The result of a batch whose present attempt the leader has declined.
+    pub(super) fn declined<P>(write: &WriteOp<P>) -> Self {
+        if write.may_have_run_before() { Self::same_for_all(write, write.in_doubt()) } else { Self::Declined }
+    }
 
-        match result {
-            WriteResult::Done(_) if write.retry.is_none() => Self::Declined,
-            WriteResult::Done(_) => in_doubt(WriteResult::Unmet { acknowledged: 0, needed: write.copies }),
-            WriteResult::Unmet { .. } if write.may_have_run() => in_doubt(result),
-            WriteResult::Unmet { .. } => Self::Failed(result),
-        }
+    /// The result of a batch that has not met its consistency level.
+    pub(super) fn unmet<P>(write: &WriteOp<P>, result: WriteResult) -> Self {
+        if write.may_have_run() { Self::same_for_all(write, result) } else { Self::Failed(result) }
+    }
+
+    fn same_for_all<P>(write: &WriteOp<P>, result: WriteResult) -> Self {
+        Self::PerCommand(vec![result; write.mutations.all().len()])
     }
 }
 
-/// Whether every replica that could become the partition's leader can order a batch. One that this node has never
-/// reached counts while it is down, or a restart during an outage would end all batching.
+/// Whether every replica that could become the partition's leader can order a batch.
 pub(crate) fn replicas_take_batches(ctx: &Context<'_>, partition: Partition) -> bool {
     let Context { shared, topology, .. } = *ctx;
     let Some(layout) = topology.layout() else { return false };
 
-    let takes_batches = |slot: Slot| {
-        Some(slot) == topology.me()
-            || shared.features.supports(topology, slot, Features::BATCHES).unwrap_or(!topology.is_up(slot))
-    };
-    layout.all_replicas(partition).iter().copied().all(takes_batches)
+    let replicas = layout.all_replicas(partition);
+    replicas.iter().copied().filter(|slot| Some(*slot) != topology.me()).all(|peer| {
+        match shared.features.supports(topology, peer, Features::BATCHES) {
+            Some(is_supported) => is_supported,
+            // This node has never reached the peer. If one that is down counted as an older release, a restart during
+            // an outage would end all batching.
+            None => !topology.is_up(peer),
+        }
+    })
 }

@@ -231,12 +231,11 @@ impl Leader {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
             let Some(write) = self.writes.get(id) else { return };
 
-            // The coordinator allows ballots in `(above, upto]`. A lost attempt may still arrive in a term up to
-            // `above`, so this retry needs a later term.
-            if term.ballot <= write.request.above {
+            // A lost attempt may still be ordered in this term, so its retry needs a takeover.
+            if write.request.terms.starts_after(term.ballot) {
                 break;
             }
-            if term.ballot > write.request.upto {
+            if write.request.terms.ends_before(term.ballot) {
                 return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
 

@@ -6,9 +6,7 @@
 //! A set, delete or touch is then retried under the same [`WriteId`], by which the leader finds out whether it has taken
 //! effect already (`retry.rs`). Other writes stay in doubt (`Unmet`).
 //!
-//! A lost attempt may still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a
-//! [`Ballot`] in the range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry
-//! therefore takes a new term, which ends all terms in which the lost attempt could be ordered.
+//! A lost attempt may still arrive. The [`TermRange`] of each attempt keeps it from overwriting a newer write.
 
 mod absent_delete;
 mod apply;
@@ -39,7 +37,7 @@ use std::time::Duration;
 
 use memring_cluster::now::Mono;
 use memring_cluster::quorum::Slots;
-use memring_messages::{Lineage, Mutations, Reply, Request, Retry, WriteId};
+use memring_messages::{Lineage, Mutations, Reply, Request, Retry, TermRange, WriteId};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, MutationOutcome, Refusal, WriteReply};
@@ -80,7 +78,7 @@ const REDIRECTS_AT_ONCE: u8 = 4;
 const REDIRECTS_IN_CIRCLE: u8 = 64;
 
 /// How often a repeatable write is retried after the leader has reported it in doubt.
-const DOUBTS_MAX: u8 = 3;
+const RETRIES_IN_DOUBT_MAX: u8 = 3;
 
 /// A write ends this long after its admission, even if it has waited for something else first. With a delayed retry,
 /// that is within the four seconds of docs/consistency.md.
@@ -156,16 +154,15 @@ impl<P> Writes<P> {
             too_large: None,
             redirects: 0,
             is_last_resort: false,
-            takeover: false,
+            needs_takeover: false,
             attempt: 0,
-            doubts: 0,
-            above: Ballot::NONE,
-            upto: Ballot::NONE,
+            retries_in_doubt: 0,
+            terms: TermRange::EMPTY,
             retry: None,
             id: WriteId::NONE,
             stamp: Stamp::ZERO,
-            outdated_at: None,
-            short: None,
+            stamp_rejected_by: None,
+            short_write: None,
             deadline,
         };
         if replicas == 0 || copies > replicas {
@@ -296,9 +293,11 @@ impl<P> Writes<P> {
             }
             // A retry is likely to succeed: two replicas that compete for the leadership do so only briefly.
             WriteReply::InDoubt { .. }
-                if may_retry(&write.mutations) && write.doubts < DOUBTS_MAX && !lacks_replicas(ctx, write) =>
+                if may_retry(&write.mutations)
+                    && write.retries_in_doubt < RETRIES_IN_DOUBT_MAX
+                    && !lacks_replicas(ctx, write) =>
             {
-                write.doubts += 1;
+                write.retries_in_doubt += 1;
                 write.retry = Some(Retry::InDoubt);
                 write.sent_to = None;
                 self.retry_later(ctx, id);
@@ -354,7 +353,7 @@ impl<P> Writes<P> {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id).filter(|write| write.awaits_attempt(attempt, from)) else { return };
 
-        let stored = match write.short.zip(write.mutations.one()) {
+        let stored = match write.short_write.zip(write.mutations.one()) {
             Some((short, mutation)) => short.store(ctx, &write.key, mutation, version, lineage),
             None => None,
         };
@@ -384,10 +383,10 @@ impl<P> Writes<P> {
         }
 
         if ctx.shared.peers.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
-            write.takeover = false;
+            write.needs_takeover = false;
             write.redirect = Some(holder);
         } else {
-            write.takeover = true;
+            write.needs_takeover = true;
             write.redirect = Some(from);
         }
 
@@ -397,7 +396,7 @@ impl<P> Writes<P> {
     /// Retries a write that `from` has not applied, because its term is above the attempt's range.
     fn on_later_term(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ballot: Ballot) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        write.upto = write.upto.max(ballot);
+        write.terms.extend_to(ballot);
         write.sent_to = None;
         write.redirect = Some(from);
         self.retry_redirected(ctx, id);
@@ -413,7 +412,7 @@ impl<P> Writes<P> {
             return;
         }
 
-        write.outdated_at = Some(from);
+        write.stamp_rejected_by = Some(from);
         write.sent_to = None;
         write.redirect = Some(from);
         self.attempt(ctx, attempt.write);
@@ -465,10 +464,10 @@ impl<P> Writes<P> {
             }
             // The retry needs a term in which the lost attempt cannot be ordered.
             write.retry = Some(Retry::InDoubt);
-            write.above = write.upto;
+            write.terms.skip_present_terms();
         }
 
-        write.takeover = true;
+        write.needs_takeover = true;
         write.sent_to = None;
         write.has_transient_failure |= ctx.shared.peers.is_reachable(ctx.topology, from);
         write.tried.push(from);
@@ -499,8 +498,8 @@ impl<P> Writes<P> {
 
     fn give_up(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.close(id, ctx) else { return };
-        let needed = write.copies;
-        self.end(write, WriteResult::Unmet { acknowledged: 0, needed });
+        let result = write.in_doubt();
+        self.end(write, result);
     }
 
     /// Handles one queued reply from this thread's own leader side. Returns false if there is none.
@@ -554,10 +553,14 @@ impl<P> Writes<P> {
 
         let result = match (&write.mutations, result) {
             (Mutations::Batch(_), result) => {
-                let result = BatchResult::of_failure(&write, result);
+                // A batch that has run ends in `succeed`, so a single outcome is the reason why it was declined.
+                let result = match result {
+                    WriteResult::Done(_) => BatchResult::declined(&write),
+                    unmet => BatchResult::unmet(&write, unmet),
+                };
                 return self.ended_batches.push_back(EndedBatch { parent: write.parent, result });
             }
-            (Mutations::One(mutation), WriteResult::Done(outcome)) if write.retry.is_some() => {
+            (Mutations::One(mutation), WriteResult::Done(outcome)) if write.may_have_run_before() => {
                 after_doubt(&write, mutation, outcome)
             }
             (Mutations::One(_), result) => result,

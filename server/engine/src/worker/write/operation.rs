@@ -5,12 +5,12 @@ use std::time::Duration;
 use memring_cluster::mutation::{is_blind, is_retried, is_unordered_at_one};
 use memring_cluster::now::Mono;
 use memring_cluster::quorum::Slots;
-use memring_messages::{Mutations, Retry, WriteId, WriteSource};
+use memring_messages::{Mutations, Retry, TermRange, WriteId, WriteSource};
 use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
-use memring_protocol::version::{Ballot, Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp};
 
 use super::short::ShortWrite;
 use crate::worker::runtime::purpose::WriteAttempt;
@@ -75,25 +75,23 @@ pub(crate) struct WriteOp<P> {
     /// Whether all replicas have refused the write once.
     pub(super) is_last_resort: bool,
     /// Whether the next replica must relay the write or take over, because the leader seems unreachable.
-    pub(super) takeover: bool,
+    pub(super) needs_takeover: bool,
     /// The number of the last attempt.
     pub(crate) attempt: u32,
-    /// The retries after a reply that was in doubt.
-    pub(super) doubts: u8,
-    /// Every earlier attempt is ordered in a term up to this one, or never.
-    pub(super) above: Ballot,
-    /// The highest term that may order the present attempt.
-    pub(super) upto: Ballot,
+    /// How often the write was retried after the leader had reported it in doubt.
+    pub(super) retries_in_doubt: u8,
+    /// The terms that may order the present attempt.
+    pub(super) terms: TermRange,
     /// Set if an earlier attempt may have been applied.
     pub(super) retry: Option<Retry>,
     /// Without an id, the leader applies a retry like a first attempt.
     pub(super) id: WriteId,
     /// The stamp of the last attempt that had one: see `unordered.rs`.
     pub(super) stamp: Stamp,
-    /// The replica that has last found that stamp outdated.
-    pub(super) outdated_at: Option<Slot>,
+    /// The last replica that has rejected a stamp of this write as outdated.
+    pub(super) stamp_rejected_by: Option<Slot>,
     /// Set if the present attempt offers to store the entry on this node.
-    pub(super) short: Option<ShortWrite>,
+    pub(super) short_write: Option<ShortWrite>,
     pub(crate) deadline: Mono,
 }
 
@@ -126,13 +124,24 @@ impl<P> WriteOp<P> {
         let refused = std::mem::replace(mutation, Mutation::Remove(RemoveMutation::default()));
         self.too_large = Some(Box::new(refused));
         self.sent_to = None;
-        self.outdated_at = None;
+        self.stamp_rejected_by = None;
         true
+    }
+
+    /// The result for a client that cannot be told whether the write has taken effect.
+    pub(super) fn in_doubt(&self) -> WriteResult {
+        WriteResult::Unmet { acknowledged: 0, needed: self.copies }
+    }
+
+    /// Whether an attempt before the present one may have been applied.
+    #[inline]
+    pub(super) fn may_have_run_before(&self) -> bool {
+        self.retry.is_some()
     }
 
     /// Whether a write that ends without an outcome may have been applied.
     pub(super) fn may_have_run(&self) -> bool {
-        self.retry.is_some() || self.sent_to.is_some()
+        self.may_have_run_before() || self.sent_to.is_some()
     }
 }
 
@@ -182,9 +191,7 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, mutation: &Mutation, outcome: M
 
     match (mutation, outcome) {
         // These would claim that nothing was stored.
-        (_, MutationOutcome::TooLarge | MutationOutcome::OutOfMemory) => {
-            WriteResult::Unmet { acknowledged: 0, needed: write.copies }
-        }
+        (_, MutationOutcome::TooLarge | MutationOutcome::OutOfMemory) => write.in_doubt(),
         // An earlier attempt of this delete has most likely removed the key.
         (Mutation::Remove(remove), MutationOutcome::NotFound)
             if is_repeated && *remove == RemoveMutation::default() =>
@@ -196,13 +203,13 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, mutation: &Mutation, outcome: M
         (
             Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),
             MutationOutcome::NotFound | MutationOutcome::Miss,
-        ) => WriteResult::Unmet { acknowledged: 0, needed: write.copies },
+        ) => write.in_doubt(),
         // The earlier attempt may have won the lease (the right to recompute the value). If this reply said that
         // another client holds it, the client would wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
             if is_repeated && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {
-            WriteResult::Unmet { acknowledged: 0, needed: write.copies }
+            write.in_doubt()
         }
         (_, outcome) => WriteResult::Done(outcome),
     }

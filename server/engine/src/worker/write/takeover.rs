@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use memring_cluster::quorum::{Quorum, QuorumState};
-use memring_messages::{Message, Reply, Request, WriteRequest};
+use memring_messages::{Message, Reply, Request, TermRange};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Refusal, WriteReply};
@@ -87,7 +87,7 @@ impl Leader {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
         let deadline = write.deadline;
-        let WriteRequest { above, upto, .. } = write.request;
+        let terms = write.request.terms;
         write.phase = WritePhase::AwaitTerm;
 
         // Obey the request only once: if another node takes over later, redirect there instead of competing.
@@ -108,7 +108,7 @@ impl Leader {
 
         // Set first: a takeover that fails at once sets an earlier timer.
         self.writes.set_timer(deadline, id, ctx);
-        if self.take_over(ctx, partition, id, above, upto) == TakeoverWait::MustPoll {
+        if self.take_over(ctx, partition, id, terms) == TakeoverWait::MustPoll {
             self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
         }
     }
@@ -187,15 +187,14 @@ impl Leader {
         self.advance(ctx, id);
     }
 
-    /// Starts a takeover, or adds a write to the one in flight. The ballot is above `above` and, if possible, not
-    /// above `upto`.
+    /// Starts a takeover, or adds a write to the one in flight. The new term is not too early for `terms` and,
+    /// if possible, not too late.
     fn take_over(
         &mut self,
         ctx: &mut Context<'_>,
         partition: Partition,
         waiting: OpId,
-        above: Ballot,
-        upto: Ballot,
+        terms: TermRange,
     ) -> TakeoverWait {
         if let Some(takeover) = self.takeovers.get_mut(&partition) {
             if !takeover.waiting.contains(&waiting) {
@@ -206,15 +205,16 @@ impl Leader {
 
         let Some(layout) = ctx.topology.layout() else { return TakeoverWait::MustPoll };
         let Some(me) = ctx.topology.me() else { return TakeoverWait::MustPoll };
-        if !ctx.shared.roles.claim_takeover(partition, above) {
+        if !ctx.shared.roles.claim_takeover(partition, terms.after) {
             return TakeoverWait::MustPoll;
         }
 
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
-        let round = round_at(ctx.cluster_time()).min(upto.round());
+        let round = round_at(ctx.cluster_time()).min(terms.last.round());
         // Promise locally first. This fails only if another thread has promised a higher ballot in between.
         let (ballot, digest) = loop {
-            let ballot = ctx.shared.store.replication().promised(partition).max(above).above(round, me);
+            let highest = ctx.shared.store.replication().promised(partition).max(terms.after);
+            let ballot = highest.above(round, me);
             if let Ok(digest) = ctx.shared.store.replication().promise(partition, ballot) {
                 break (ballot, digest);
             }

@@ -176,7 +176,7 @@ fn check_attempt(
     ballot: Ballot,
 ) -> Result<(), Rejection> {
     let may_be_late = request.id != WriteId::NONE || request.stamp.is_some();
-    if may_be_late && ballot > request.upto {
+    if may_be_late && request.terms.ends_before(ballot) {
         return Err(Rejection::LaterTerm(ballot));
     }
 
