@@ -280,8 +280,8 @@ mutant lease_not_marked rules/of_many_readers server/cluster/src/mutation.rs \
   'let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };' \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases server/engine/src/worker/write/replication.rs \
-  'let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
-  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, Outcome::One(MutationOutcome::Item(_))) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
+  'let short_coordinator = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
+  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, Outcome::One(MutationOutcome::Item(_))) { alone } else { quorum }; let short_coordinator = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
 mutant stale_lost_on_copy leases server/engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
@@ -300,7 +300,7 @@ mutant gat_takes_leases leases server/engine/src/worker/command/mod.rs \
 mutant loser_waits_for_itself retries/a_client_whose_lease server/engine/src/worker/write/retry.rs \
   'return Resolution::InDoubt;' \
   'return Resolution::Run;'
-mutant deposed_lease_not_in_doubt leases server/engine/src/worker/write/replication.rs \
+mutant deposed_lease_not_in_doubt leases server/engine/src/worker/write/replication_state.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
   'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, Outcome::One(MutationOutcome::Item(_))) =>'
 mutant invalidation_tried_again retries/an_invalidation_in_doubt server/cluster/src/mutation.rs \
@@ -616,7 +616,7 @@ mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
 
 # Faults that single seeds have found.
 mutant former_replica_resends single_copy/ server/engine/src/worker/write/replication.rs \
-  'if successor.is_some() && !replication.answered {' \
+  'if successor.is_some() && !replication.is_answered {' \
   'if false {'
 mutant delete_ignores_ended_move single_copy/a_delete server/engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \

@@ -24,11 +24,11 @@ use std::time::Duration;
 
 use memring_cluster::mutation::is_unordered_at_one;
 use memring_cluster::now::Mono;
-use memring_messages::{Lineage, Message, Reply, WriteRequest};
-use memring_protocol::key::{Key, Partition};
+use memring_messages::{Message, Reply, WriteRequest};
+use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{Refusal, RequestId, WriteReply};
-use memring_protocol::version::{Ballot, Slot, Stamp};
+use memring_protocol::version::{Ballot, Slot};
 
 use super::apply::{ApplyResult, apply_ordered};
 use super::certainty::LeaderLookup;
@@ -36,9 +36,10 @@ use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
 use super::lineage_query::FetchedLineage;
 use super::lookup::repair_again_later;
+use super::operation::WRITE_TIMEOUT;
 use super::outcome::Outcome;
 use super::pre_vote::PendingPreVote;
-use super::replication::Replication;
+use super::replication_state::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
 use super::unordered::{apply_unordered, is_last_resort};
 use crate::effect::{Effect, LinkId};
@@ -46,9 +47,6 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::WriteAttempt;
 use crate::worker::runtime::timers::Timer;
-
-/// How long a write is tried before it is given up as in doubt.
-pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
 
 /// A thread that is ordering this many writes refuses further writes from peers.
 const WRITES_MAX: usize = 65_536;
@@ -452,10 +450,4 @@ pub(super) fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Sl
     let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
 
     (is_other_replica && ctx.shared.peers.is_usable(ctx.topology, holder)).then_some(holder)
-}
-
-/// Returns the lineage of a version that is sent again, if a retry may still ask for it.
-pub(super) fn recent_lineage(ctx: &Context<'_>, key: &Key, stamp: Stamp) -> Option<Lineage> {
-    let age = Duration::from_millis(ctx.cluster_time().0.saturating_sub(stamp.unix_ms()));
-    if age < WRITE_TIMEOUT { ctx.shared.lineage.find(key.digest().token(), stamp) } else { None }
 }

@@ -1,7 +1,12 @@
-//! Asks the other replicas for the lineage of a key's latest versions, if the leader's own log cannot decide a retry.
+//! Finds the lineage of a key's latest versions: in this node's log, or on the other replicas if that cannot decide a retry.
 
-use memring_messages::{LINEAGE_RECORDS_MAX, LineageQuery, LineageRecord, Reply, Request, WriteRequest};
+use std::time::Duration;
 
+use memring_messages::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Reply, Request, WriteRequest};
+use memring_protocol::key::Key;
+use memring_protocol::version::Stamp;
+
+use super::operation::WRITE_TIMEOUT;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -33,4 +38,10 @@ impl FetchedLineage {
             self.records.extend(records.into_iter().take(LINEAGE_RECORDS_MAX));
         }
     }
+}
+
+/// Returns the lineage of a version that is sent again, if a retry may still ask for it.
+pub(super) fn recent_lineage(ctx: &Context<'_>, key: &Key, stamp: Stamp) -> Option<Lineage> {
+    let age = Duration::from_millis(ctx.cluster_time().0.saturating_sub(stamp.unix_ms()));
+    if age < WRITE_TIMEOUT { ctx.shared.lineage.find(key.digest().token(), stamp) } else { None }
 }

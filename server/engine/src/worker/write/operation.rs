@@ -15,6 +15,9 @@ use memring_protocol::version::{Slot, Stamp};
 use super::short::ShortWrite;
 use crate::worker::runtime::purpose::WriteAttempt;
 
+/// How long a write is tried before it is given up as in doubt.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
+
 /// The lowest rate at which a busy machine copies a large value before any of it is transferred.
 const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 

@@ -26,7 +26,7 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use memring_store::StoredEntry;
 use parking_lot::MutexGuard;
 
-use super::leader::recent_lineage;
+use super::lineage_query::recent_lineage;
 use super::operation::WriteResult;
 use crate::state::Shared;
 use crate::worker::runtime::access::AS_PEEK;

@@ -8,24 +8,21 @@
 //! checked after the entry was stored. If it is unchanged, a replica that joins later will copy the entry. Otherwise
 //! one may have copied the partition too early, so the write is resent with the new ring.
 
-use std::time::Duration;
-
-use memring_cluster::now::Mono;
 use memring_cluster::quorum::{Quorum, QuorumState, Slots};
-use memring_messages::{Lineage, Mutations, PartialEntry, Replicate, Reply, Request, WriteRequest};
+use memring_messages::{PartialEntry, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
-use memring_protocol::message::{Acknowledgement, ControlReply, MutationOutcome, Refusal, Resend, WriteReply};
-use memring_protocol::version::{Ballot, Slot, Version};
+use memring_protocol::message::{Acknowledgement, ControlReply, MutationOutcome, Refusal};
+use memring_protocol::version::{Ballot, Slot};
 
 use super::apply::{ChangedEntry, UnchangedEntry};
-use super::feed::Applied;
-use super::leader::{Leader, WritePhase, recent_lineage};
-use super::omission::{OmissionPlan, trim_results};
-use super::operation::may_retry;
+use super::leader::{Leader, WritePhase};
+use super::lineage_query::recent_lineage;
+use super::omission::OmissionPlan;
 use super::outcome::Outcome;
+use super::replication_state::{Dispatch, HINT_AFTER, Payload, Replication};
 use crate::effect::{Effect, PartialSend, Receivers};
 use crate::state::Topology;
 use crate::worker::runtime::calls::write_bytes;
@@ -33,257 +30,12 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// A replica that has not acknowledged a write after this time gets a hint, whatever the client's answer was. A large
-/// write gets none while it makes progress.
-const HINT_AFTER: Duration = Duration::from_millis(1000);
-
-/// How long to wait before sending again to replicas with another ring config.
-const RESEND_AFTER: Duration = Duration::from_millis(15);
-
 /// How often an answered write is sent again before the remaining replicas get hints: for about [`HINT_AFTER`]. A hint
 /// alone is worth little if this node is about to drop its copy.
 const RESENDS_MAX: u8 = 60;
 
 /// The mean size of kept values follows about this many writes.
 const AVERAGED_WRITES: usize = 8;
-
-/// What the other replicas get.
-#[derive(Clone, Debug)]
-enum Payload {
-    /// The key's new entry.
-    Changed(ChangedEntry),
-    /// The key's new entry without its value, which is on disk.
-    TouchOnDisk(Box<PartialEntry>),
-    /// The write changed nothing. The replicas acknowledge the term, and restore their copies if there is an entry.
-    Unchanged(Option<UnchangedEntry>),
-}
-
-/// A write that this node has applied, until each other replica holds it or has a hint.
-#[derive(Clone, Debug)]
-pub(crate) struct Replication {
-    quorum: Quorum,
-    /// `None` for a write at level one, which needs no leader.
-    fence: Option<Ballot>,
-    outcome: Outcome,
-    payload: Payload,
-    /// Whether the coordinator has its answer. Replication to the remaining replicas goes on after that.
-    answered: bool,
-    /// A replica has another ring config, or this node's has changed: send again when both have the same.
-    outdated: bool,
-    /// A replica has promised a later term and has no hint yet.
-    fenced: bool,
-    resends: u8,
-    /// The coordinator, if it stores the entry itself (`short`). Its vote is assumed here, and checked by it.
-    stored_by: Option<Slot>,
-    /// The replicas that may have acknowledged with a witness record.
-    witnesses: Slots,
-}
-
-impl Replication {
-    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: Outcome, payload: Payload) -> Self {
-        Self {
-            quorum,
-            fence,
-            outcome,
-            payload,
-            answered: false,
-            outdated: false,
-            fenced: false,
-            resends: 0,
-            stored_by: None,
-            witnesses: Slots::new(),
-        }
-    }
-
-    /// The version that the other replicas must hold.
-    pub(super) fn version(&self) -> Option<Version> {
-        match &self.payload {
-            Payload::TouchOnDisk(partial) => Some(partial.version),
-            _ => self.entry().map(|entry| entry.version),
-        }
-    }
-
-    #[inline]
-    fn entry(&self) -> Option<&Entry> {
-        match &self.payload {
-            Payload::Changed(ChangedEntry { entry, .. }) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => {
-                Some(entry)
-            }
-            Payload::TouchOnDisk(_) | Payload::Unchanged(None) => None,
-        }
-    }
-
-    #[inline]
-    fn lineage(&self) -> Option<Lineage> {
-        if let Payload::Changed(changed) = &self.payload { changed.lineage } else { None }
-    }
-
-    /// The version whose value the entry contains, and which the other replicas probably hold.
-    #[inline]
-    fn base(&self) -> Option<Version> {
-        match &self.payload {
-            Payload::Changed(changed) => changed.base,
-            Payload::Unchanged(Some(unchanged)) => Some(unchanged.base),
-            Payload::TouchOnDisk(_) | Payload::Unchanged(None) => None,
-        }
-    }
-
-    #[inline]
-    fn build_replicate(&self, ctx: &Context<'_>, request: &WriteRequest) -> Replicate {
-        // Only a client's request restores copies that were evicted.
-        let resend = match &self.payload {
-            Payload::Unchanged(Some(unchanged)) if !request.source.is_background() => {
-                Some(Resend::Restore(unchanged.newest_at))
-            }
-            _ => None,
-        };
-
-        // A read repair may overtake the first message with its version, and then be the only one to arrive.
-        let lineage = match &self.payload {
-            Payload::Unchanged(Some(unchanged)) if request.mutations.is_confirm() => {
-                recent_lineage(ctx, &request.key, unchanged.base.stamp)
-            }
-            _ => self.lineage(),
-        };
-
-        Replicate {
-            epoch: ctx.topology.epoch(),
-            fence: self.fence,
-            key: request.key.clone(),
-            entry: self.entry().cloned(),
-            resend,
-            logged_as: None,
-            lineage,
-        }
-    }
-
-    /// Logs the write in this node's feed, and has the receivers of `replicate` do the same.
-    #[cold]
-    fn log_in_feed(&self, ctx: &Context<'_>, request: &WriteRequest, replicate: &mut Replicate) {
-        // The earlier attempt of a retry may have been logged by too few replicas.
-        let has_changed = !matches!(self.payload, Payload::Unchanged(_)) || request.retry.is_some();
-        let applied = Applied { request, outcome: &self.outcome, entry: self.entry(), has_changed };
-        replicate.logged_as = applied.log(ctx);
-    }
-
-    /// Whether a replica's vote does not show that it has the value.
-    fn may_lack_value(&self, slot: Slot) -> bool {
-        self.stored_by == Some(slot) || self.witnesses.contains(&slot)
-    }
-
-    /// When to resend or to keep hints. A coordinator that waits needs its answer by `deadline`.
-    #[inline]
-    fn next_timer_at(&self, now: Mono, deadline: Mono) -> Mono {
-        let wait = if self.outdated { RESEND_AFTER } else { HINT_AFTER };
-        let at = now.after(wait);
-        if self.answered { at } else { at.min(deadline) }
-    }
-
-    /// Records that the coordinator gets its answer, and ends the change that began when the write was applied.
-    #[inline]
-    fn mark_answered(&mut self, ctx: &Context<'_>, key: &Key) {
-        debug_assert!(!self.answered, "a coordinator gets one answer, and a change ends once");
-
-        self.answered = true;
-        if self.version().is_some() {
-            ctx.shared.roles.end_change(key);
-        }
-    }
-
-    /// Returns the coordinator's answer once: as soon as the quorum is reached or impossible.
-    #[inline]
-    fn take_write_reply(&mut self, ctx: &Context<'_>, request: &WriteRequest) -> Option<Reply> {
-        if self.answered {
-            return None;
-        }
-
-        let partition = request.key.partition();
-        match self.quorum.state() {
-            QuorumState::Pending => None,
-            QuorumState::Reached => {
-                self.mark_answered(ctx, &request.key);
-                if matches!(self.outcome, Outcome::One(MutationOutcome::Item(_)) | Outcome::Batch(_)) {
-                    trim_results(ctx, request, &mut self.outcome);
-                }
-                Some(self.success_reply())
-            }
-            QuorumState::Impossible => {
-                self.mark_answered(ctx, &request.key);
-                self.keep_lineage(ctx, &request.key);
-                self.step_down_without_majority(ctx, partition);
-
-                let holder = ctx.shared.store.replication().promised(partition).holder();
-                let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
-                Some(self.failure_reply(&request.mutations, new_leader).into())
-            }
-        }
-    }
-
-    /// Keeps the record by which the retry of this failed write finds its version.
-    #[cold]
-    fn keep_lineage(&self, ctx: &Context<'_>, key: &Key) {
-        let lineage = match &self.payload {
-            Payload::TouchOnDisk(partial) => partial.lineage,
-            _ => self.lineage(),
-        };
-
-        if let Some((version, lineage)) = self.version().zip(lineage) {
-            ctx.shared.lineage.keep_for_retry(key.digest().token(), version.stamp, lineage);
-        }
-    }
-
-    /// Ends a term that an outage leaves without a majority. Later writes are then refused before they are applied.
-    #[cold]
-    fn step_down_without_majority(&self, ctx: &Context<'_>, partition: Partition) {
-        if let Some(ballot) = self.fence
-            && ctx.shared.peers.lacks_majority(ctx.topology, partition, &self.quorum.incomplete())
-        {
-            ctx.shared.roles.end_term(partition, ballot);
-        }
-    }
-
-    #[inline]
-    fn success_reply(&self) -> Reply {
-        // The coordinator of a short write needs only the version.
-        if self.stored_by.is_some()
-            && let Some((version, lineage)) = self.version().zip(self.lineage())
-        {
-            return Reply::Ordered(version, lineage);
-        }
-        self.outcome.clone().into_reply()
-    }
-
-    /// Returns the reply to a write that cannot reach its quorum. If another node leads now, a write that changed
-    /// nothing or is repeatable can be retried there.
-    fn failure_reply(&self, mutations: &Mutations, new_leader: Option<Slot>) -> WriteReply {
-        match new_leader {
-            Some(slot) if matches!(self.payload, Payload::Unchanged(_)) => WriteReply::Redirect(slot),
-            // The tombstone for a key that was not found is no effect of the command.
-            Some(slot) if self.outcome == Outcome::One(MutationOutcome::NotFound) => WriteReply::Redirect(slot),
-            Some(slot) if may_retry(mutations) => WriteReply::Deposed(slot),
-            _ => in_doubt(&self.quorum),
-        }
-    }
-
-    /// Whether all replicas have voted, and the timer has nothing left to do: no answer, hint or resend.
-    #[inline]
-    fn has_nothing_left(&self) -> bool {
-        let needs_timer = !self.answered || self.fenced || self.outdated;
-        self.quorum.has_all_votes() && (!needs_timer || self.quorum.is_held_by_all())
-    }
-
-    fn keep_missing_hints(&self, ctx: &Context<'_>, request: &WriteRequest) {
-        let Some(version) = self.version() else { return };
-
-        for slot in self.quorum.replicas() {
-            // Lost replicas have a hint already. A second one would take disk space.
-            let has_hint = !self.fenced && self.quorum.is_refused_by(slot);
-            if !has_hint && !self.quorum.is_held_by(slot) {
-                ctx.shared.repair.keep_hint(slot, &request.key, version);
-            }
-        }
-    }
-}
 
 impl Leader {
     /// Sends the new entry of a write that was ordered in the term `ballot`.
@@ -296,10 +48,10 @@ impl Leader {
         entry: ChangedEntry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));
+        let short_coordinator = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));
 
         let replication = Replication::new(quorum, Some(ballot), outcome, Payload::Changed(entry));
-        self.send_replication(ctx, id, Replication { stored_by, ..replication });
+        self.send_replication(ctx, id, Replication { short_coordinator, ..replication });
     }
 
     /// Has the other replicas acknowledge the term of a write that changed nothing, and restores their copies.
@@ -316,18 +68,18 @@ impl Leader {
         self.send_replication(ctx, id, replication);
     }
 
-    /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
+    /// Sends a write at level one, which has no order. `is_answered` says that the coordinator has its answer already.
     pub(super) fn replicate_unordered(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
         outcome: Outcome,
         entry: ChangedEntry,
-        answered: bool,
+        is_answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let replication = Replication::new(quorum, None, outcome, Payload::Changed(entry));
-        self.send_replication(ctx, id, Replication { answered, ..replication });
+        self.send_replication(ctx, id, Replication { is_answered, ..replication });
     }
 
     /// Sends a touch without its value, which is on disk.
@@ -352,48 +104,39 @@ impl Leader {
             replication.fence.zip(replication.version()).is_none_or(|(fence, version)| version.ballot == fence),
             "a leader sends only versions of its own term"
         );
-        debug_assert!(replication.stored_by.is_none() || replication.resends == 0, "a resent write is not short");
+        debug_assert!(
+            replication.short_coordinator.is_none() || replication.resends == 0,
+            "a resent write is not short"
+        );
         let Some(write) = self.writes.get_mut(id) else { return };
 
-        // A short write needs a stable ring.
-        replication.outdated = !ctx.shared.topologies.is_current(ctx.topology);
-        if replication.outdated {
-            replication.stored_by = None;
+        replication.awaits_ring = !ctx.shared.topologies.is_current(ctx.topology);
+        if replication.awaits_ring {
+            // A short write needs a stable ring.
+            replication.short_coordinator = None;
         }
-        let Replication { outdated, stored_by, .. } = replication;
-
-        // These votes need no message.
-        if let Some(me) = ctx.topology.me() {
-            replication.quorum.yes(me);
-        }
-        if let Some(coordinator) = stored_by {
-            replication.quorum.yes(coordinator);
-        }
+        replication.count_implicit_votes(ctx);
 
         let mut replicas = replication.quorum.replicas();
-        let may_omit_value = replication.base().is_some() || ctx.shared.keepers.has_spares();
-        let touch = if let Payload::TouchOnDisk(partial) = &replication.payload { Some(partial.clone()) } else { None };
+        let short_coordinator = replication.short_coordinator;
+        let dispatch = replication.dispatch(ctx);
         let mut replicate = replication.build_replicate(ctx, &write.request);
         if ctx.shared.feed.is_on() {
             replication.log_in_feed(ctx, &write.request, &mut replicate);
         }
-        let wake_at = replication.next_timer_at(ctx.mono(), write.deadline);
 
         // The phase is set before anything is sent, because a replica that cannot be called votes at once.
+        let wake_at = replication.next_timer_at(ctx.mono(), write.deadline);
         write.phase = WritePhase::Replicate(replication);
         self.writes.set_timer(wake_at, id, ctx);
 
-        if outdated {
-            // The timer sends the write with the new ring.
-            return;
+        match dispatch {
+            Dispatch::AfterRingChange => return,
+            Dispatch::PartialToAll(partial) => return self.send_touch(ctx, id, &replicas, partial),
+            Dispatch::PartialWherePossible => self.send_partial_entries(ctx, id, &mut replicas, &replicate),
+            Dispatch::Complete => {}
         }
-        if let Some(partial) = touch {
-            return self.send_touch(ctx, id, &replicas, partial);
-        }
-        if may_omit_value {
-            self.send_partial_entries(ctx, id, &mut replicas, &replicate);
-        }
-        self.send_replicate(ctx, id, &replicas, stored_by, replicate);
+        self.send_replicate(ctx, id, &replicas, short_coordinator, replicate);
     }
 
     /// Sends all other replicas a partial entry for which this node has no complete one.
@@ -420,6 +163,7 @@ impl Leader {
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let Some(entry) = &replicate.entry else { return };
 
+        // This is a moving average of the values that writes leave as they are.
         if replication.base().is_some() {
             self.kept_value_bytes =
                 (self.kept_value_bytes * (AVERAGED_WRITES - 1) + entry.value_len()) / AVERAGED_WRITES;
@@ -430,7 +174,7 @@ impl Leader {
             return;
         }
 
-        let copies = if replication.answered { 1 } else { replication.quorum.needed() };
+        let copies = if replication.is_answered { 1 } else { replication.quorum.needed() };
         let plan = OmissionPlan::of(ctx, &write.request, &replication.outcome, entry, replication.base(), copies);
         let Some(plan) = plan else { return };
 
@@ -438,20 +182,21 @@ impl Leader {
         // among the link's long messages.
         let bytes = write_bytes(entry.value_len().min(UNFRAGMENTED_BYTES_MAX));
 
-        replicas.retain(|&mut slot| {
+        let mut try_send = |slot: Slot| {
             let is_receiver = !replication.quorum.is_held_by(slot) && ctx.accepts_writes(slot);
-            let Some(omission) = plan.for_replica(slot).filter(|_| is_receiver) else { return true };
-            let Ok((peer, id)) = ctx.open_call(slot, Purpose::Partial(id), bytes) else { return true };
+            let omission = plan.for_replica(slot).filter(|_| is_receiver)?;
+            let (peer, request_id) = ctx.open_call(slot, Purpose::Partial(id), bytes).ok()?;
 
             if omission.allows_witness {
                 replication.witnesses.push(slot);
             }
 
-            let send = PartialSend { peer, id, replicate: replicate.clone(), omission };
+            let send = PartialSend { peer, id: request_id, replicate: replicate.clone(), omission };
             ctx.effects.push(Effect::SendPartial(Box::new(send)));
             ctx.counters.partial_entries.increment();
-            false
-        });
+            Some(slot)
+        };
+        replicas.retain(|slot| try_send(*slot).is_none());
     }
 
     /// Counts a replica's vote on a partial entry, or sends it the complete one. `reply` is `None` if it was lost.
@@ -499,7 +244,7 @@ impl Leader {
         ctx: &mut Context<'_>,
         id: OpId,
         replicas: &[Slot],
-        stored_by: Option<Slot>,
+        short_coordinator: Option<Slot>,
         replicate: Replicate,
     ) {
         let me = ctx.topology.me();
@@ -507,7 +252,7 @@ impl Leader {
 
         let mut receivers = Receivers::new();
         let mut avoided = Slots::new();
-        for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != stored_by) {
+        for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != short_coordinator) {
             if ctx.accepts_writes(slot) {
                 self.replicate_to(ctx, id, slot, bytes, &mut receivers);
             } else {
@@ -566,7 +311,7 @@ impl Leader {
 
         let mut without = replication.quorum.clone();
         without.no(slot);
-        replication.answered || without.state() != QuorumState::Impossible
+        replication.is_answered || without.state() != QuorumState::Impossible
     }
 
     /// Counts a replica's vote.
@@ -586,9 +331,9 @@ impl Leader {
                 }
             }
             Acknowledgement::Refused(Refusal::Epoch(_))
-                if !replication.answered || replication.resends < RESENDS_MAX =>
+                if !replication.is_answered || replication.resends < RESENDS_MAX =>
             {
-                replication.outdated = true;
+                replication.awaits_ring = true;
                 let retry_at = replication.next_timer_at(ctx.mono(), write.deadline);
                 return self.writes.set_timer(retry_at, id, ctx);
             }
@@ -596,7 +341,7 @@ impl Leader {
             Acknowledgement::Fenced(ballot) => {
                 // Raising the promised ballot ends this node's term: its own store refuses the old ballot from now on.
                 replication.quorum.no(from);
-                replication.fenced = true;
+                replication.lacks_hints = true;
                 ctx.shared.store.replication().raise_promised(partition, ballot);
             }
         }
@@ -645,8 +390,8 @@ impl Leader {
         let deadline = write.deadline;
         let is_overdue = ctx.mono() >= deadline;
 
-        let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !is_overdue };
-        if replication.outdated && may_resend {
+        let may_resend = if replication.is_answered { replication.resends < RESENDS_MAX } else { !is_overdue };
+        if replication.awaits_ring && may_resend {
             return self.resend_in_new_ring(ctx, id);
         }
 
@@ -659,7 +404,7 @@ impl Leader {
         }
         replication.keep_missing_hints(ctx, &write.request);
 
-        if replication.answered {
+        if replication.is_answered {
             self.writes.discard(id, ctx);
         } else if is_overdue {
             self.abandon_replication(ctx, id, None);
@@ -675,13 +420,13 @@ impl Leader {
 
         // A single replica stores sets and deletes without a term, so it would not refuse an outdated result.
         let successor = only_replica_elsewhere(ctx.topology, write.request.key.partition());
-        if successor.is_some() && !replication.answered {
+        if successor.is_some() && !replication.is_answered {
             return self.abandon_replication(ctx, id, successor);
         }
 
         let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
         let resends = replication.resends.saturating_add(1);
-        let replication = Replication { quorum, resends, stored_by: None, ..replication.clone() };
+        let replication = Replication { quorum, resends, short_coordinator: None, ..replication.clone() };
         self.send_replication(ctx, id, replication);
     }
 
@@ -732,9 +477,4 @@ fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
 fn only_replica_elsewhere(topology: &Topology, partition: Partition) -> Option<Slot> {
     let [replica] = *topology.layout()?.replicas(partition) else { return None };
     (Some(replica) != topology.me()).then_some(replica)
-}
-
-fn in_doubt(quorum: &Quorum) -> WriteReply {
-    let byte = |count: usize| count.min(usize::from(u8::MAX)) as u8;
-    WriteReply::InDoubt { acknowledged: byte(quorum.acknowledged()), needed: byte(quorum.needed()) }
 }
