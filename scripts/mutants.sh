@@ -99,8 +99,8 @@ mutant promises_one_short sim server/cluster/src/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim server/engine/src/worker/read/gather.rs \
-  'return ReadOp::new(candidates, needed) };' \
-  'return ReadOp::new(candidates, needed - 1) };'
+  'None => ReadOp::new(candidates, needed),' \
+  'None => ReadOp::new(candidates, needed - 1),'
 
 # Terms not respected.
 mutant entries_not_fenced sim server/store/src/shard/write.rs \
@@ -1119,7 +1119,7 @@ mutant older_entry_replaces_unstored outages/a_value_that_a_recovery server/clus
 mutant stalled_read_abandoned overload/no_read_misses server/engine/src/worker/dispatcher.rs \
   'ctx.shared.peers.was_congested(ctx.topology, slot, ctx.worker, now)' \
   'false'
-mutant congested_peer_not_queried overload/no_read_misses server/engine/src/worker/read/gather.rs \
+mutant congested_peer_not_queried overload/no_read_misses server/engine/src/worker/read/candidates.rs \
   '!is_silent(*slot) || may_be_congested(*slot)' \
   '!is_silent(*slot)'
 mutant congested_pong_ignored overload/no_read_misses server/engine/src/state/members/peers.rs \

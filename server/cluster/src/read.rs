@@ -160,6 +160,15 @@ pub struct ReadOp {
     has_tried_successor: bool,
 }
 
+/// An item as it was before the replicas counted the present read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SeenItem {
+    /// Identifies its value.
+    pub cas: u64,
+    /// Its read history.
+    pub access: AccessInfo,
+}
+
 impl ReadOp {
     /// Reads from `candidates` (replicas, best first) until `needed` of them have answered.
     ///
@@ -474,10 +483,12 @@ impl ReadOp {
         self.needed = self.needed.min(self.answered_count.max(1));
     }
 
-    /// The cas token of the newest value, and its read history before this read.
-    pub fn seen_before(&self) -> Option<(u64, AccessInfo)> {
+    /// The newest item that a replica has shown.
+    pub fn seen_before(&self) -> Option<SeenItem> {
         match &self.newest {
-            NewestValue::Found(Entry { body: Body::Item(item), .. }, access) => Some((item.cas, *access)),
+            NewestValue::Found(Entry { body: Body::Item(item), .. }, access) => {
+                Some(SeenItem { cas: item.cas, access: *access })
+            }
             _ => None,
         }
     }

@@ -7,24 +7,19 @@
 //! A key is *gathered*, which is read by itself from its replicas, if this node has no copy to compare or a replica
 //! differs, refuses or is slow. That holds up no other single get, and repeats no other key of a multi-get.
 
-use bytes::Bytes;
-use memring_cluster::now::Mono;
 use memring_messages::{Reply, Request};
-use memring_protocol::entry::Item;
-use memring_protocol::estimate::ReadCounts;
-use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::Slot;
-use memring_store::buffer_pool;
 use smallvec::SmallVec;
 
+use super::compared_gets::{Clients, ComparedGets, PendingRequest};
 use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::held_gets::{GetRequest, HeldGets};
 use super::key_group::KeyGroup;
-use super::local_copies::{LocalCopies, PlannedRequest, Row, RowResult, append_block, append_value};
-use super::rules::{REPLY_BYTES_MAX, count_answered_key};
+use super::local_copies::{LocalCopies, PlannedRequest, RowResult, append_block, append_value};
+use super::rules::REPLY_BYTES_MAX;
 use super::values::{concatenated, fit_one_reply};
 use super::{Reads, ReplyShape};
 use crate::effect::{Effect, Ticket};
@@ -32,43 +27,9 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::reply_buffers::Readers;
-use crate::worker::runtime::tally::ReadKind;
 
 /// The values of single gets share a buffer up to this size. A reply that waits for its turn keeps all of it in memory.
 const SHARED_BUFFER_BYTES_MAX: usize = 240 * 1024;
-
-/// Local copies that wait for their confirmation.
-#[derive(Debug)]
-pub(crate) struct ComparedGets {
-    clients: Clients,
-    /// All keys, one after the other.
-    keys: Bytes,
-    buffer: Bytes,
-    rows: Vec<Row>,
-    /// `None` once a request has ended.
-    requests: SmallVec<[Option<PendingRequest>; 1]>,
-    /// The requests and gathers that have not ended.
-    waiting: usize,
-    sent_at: Mono,
-}
-
-#[derive(Debug)]
-enum Clients {
-    /// One for each row. Each needs one confirmation.
-    SingleGets(Vec<GetRequest>),
-    MultiGet {
-        get: GetRequest,
-        /// The hits among the gathered keys, by row. Empty until a gather has ended.
-        gathered: Vec<Option<Item>>,
-    },
-}
-
-#[derive(Debug)]
-struct PendingRequest {
-    replica: Slot,
-    /// The row of each key. Those that are hedged leave from the end, so that the indexes of a reply fit the others.
-    rows: Vec<u16>,
-}
 
 impl<M> Reads<M> {
     /// Starts a multi-get. Returns false, and starts nothing, if its reply may be too long.
@@ -123,8 +84,10 @@ impl<M> Reads<M> {
         self.held_gets.clear();
     }
 
+    /// Compares the copies of several held gets. Those without a copy to compare start alone.
     fn start_together(&mut self, ctx: &mut Context<'_>, held: &mut HeldGets) {
         let keys = held.take_keys();
+        // These are the gets of the rows of `copies`, and all that follow.
         let mut gets = &held.gets[..];
         let mut copies = LocalCopies::new(keys.clone(), gets.len(), self.reply_buffers.take());
 
@@ -141,7 +104,8 @@ impl<M> Reads<M> {
                 let confirmation = confirmation.filter(|confirmation| confirmation.others == 1);
                 let row = copies.push(ctx, key, confirmation, append_value);
                 if row.is_gathered() {
-                    self.start_alone(ctx, gets[copies.rows.len() - 1], row.to_read(&copies.keys));
+                    let get = gets[copies.rows.len() - 1];
+                    self.start_alone(ctx, get, row.to_read(&copies.keys));
                 }
             }
         }
@@ -149,7 +113,7 @@ impl<M> Reads<M> {
         self.compare(ctx, copies, Clients::SingleGets(gets.to_vec()), KeyReads::new());
     }
 
-    /// Sends the requests. `reads` are those of a multi-get's rows that are gathered from the start.
+    /// Opens a comparison, and sends its requests. `reads` are those of a multi-get's rows that are gathered from the start.
     fn compare(&mut self, ctx: &mut Context<'_>, copies: LocalCopies, clients: Clients, reads: KeyReads) {
         let LocalCopies { keys, buffer, rows, planned, .. } = copies;
         if planned.is_empty() {
@@ -159,8 +123,11 @@ impl<M> Reads<M> {
         let gathered = (0..).zip(&rows).filter(|(_, row)| row.is_gathered());
         let gathered_rows = gathered.map(|(index, _)| index).take(reads.len()).collect();
 
-        let is_hedged = matches!(clients, Clients::SingleGets(_));
-        let readers = if is_hedged { Readers::Several } else { Readers::One };
+        let is_hedged = clients.are_hedged();
+        let readers = match clients {
+            Clients::SingleGets(_) => Readers::Several,
+            Clients::MultiGet { .. } => Readers::One,
+        };
         let buffer = self.reply_buffers.freeze(buffer, readers);
         let sent_at = ctx.mono();
         let waiting = planned.len();
@@ -178,18 +145,26 @@ impl<M> Reads<M> {
         self.comparisons.set_timer(sent_at.after(wait), id, ctx);
         self.gather_for_multi_get(ctx, id, gathered_rows, reads);
 
-        for (index, PlannedRequest { replica, versions, rows }) in (0..).zip(planned) {
-            // A gathered key that misses its level can have ended the get.
-            let Some(gets) = self.comparisons.get_mut(id) else { return };
-            if is_hedged {
-                self.hedging.on_begun(rows.len());
-            }
+        for request in planned {
+            self.send_request(ctx, id, request);
+        }
+    }
 
-            gets.requests.push(Some(PendingRequest { replica, rows }));
-            let request = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, since: None, versions };
-            if !ctx.call(replica, Purpose::Compare(id, index), Request::Compare(request)) {
-                self.on_compared(ctx, id, index, None);
-            }
+    #[inline(always)]
+    fn send_request(&mut self, ctx: &mut Context<'_>, id: OpId, planned: PlannedRequest) {
+        // A gathered key that misses its level can have ended the get.
+        let Some(gets) = self.comparisons.get_mut(id) else { return };
+        let PlannedRequest { replica, versions, rows } = planned;
+        if gets.clients.are_hedged() {
+            self.hedging.on_begun(rows.len());
+        }
+
+        let index = gets.requests.len() as u32;
+        gets.requests.push(Some(PendingRequest { replica, rows }));
+
+        let request = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, since: None, versions };
+        if !ctx.call(replica, Purpose::Compare(id, index), Request::Compare(request)) {
+            self.on_compared(ctx, id, index, None);
         }
     }
 
@@ -197,12 +172,13 @@ impl<M> Reads<M> {
     pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
         let Some(PendingRequest { replica, rows }) = gets.requests[index as usize].take() else { return };
-        if matches!(gets.clients, Clients::SingleGets(_)) {
+        if gets.clients.are_hedged() {
             self.hedging.on_ended(ctx.mono().since(gets.sent_at));
         }
 
         match reply {
             Some(Reply::Compare(true)) => {}
+            // An older release says only whether all versions agree.
             Some(Reply::Compare(false)) => self.gather(ctx, id, rows.clone(), None),
             Some(Reply::Differences(indexes)) => {
                 let differing = indexes.iter().filter_map(|index| rows.get(usize::from(*index)).copied()).collect();
@@ -242,14 +218,14 @@ impl<M> Reads<M> {
         self.end_part(ctx, id);
     }
 
-    /// Gives up the late requests, unless their replica is only busy. Single gets are first hedged as far as the budget
-    /// allows, which would not speed up a multi-get.
+    /// Gives up the late requests, unless their replica is only busy. Single gets are first hedged, as far as the budget
+    /// allows.
     pub(crate) fn on_compare_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(gets) = self.comparisons.get(id) else { return };
         let now = ctx.mono();
         let waited = now.since(gets.sent_at);
         let hedged_until = gets.sent_at.after(2 * HEDGE_AFTER_MAX);
-        let is_hedged = matches!(gets.clients, Clients::SingleGets(_)) && now < hedged_until;
+        let is_hedged = gets.clients.are_hedged() && now < hedged_until;
 
         let replicas = gets.requests.iter().map(|request| Some(request.as_ref()?.replica));
         for (index, replica) in (0..).zip(replicas.collect::<Vec<_>>()) {
@@ -284,6 +260,7 @@ impl<M> Reads<M> {
         }
     }
 
+    /// Reads as many keys of a late request from other replicas as the hedging budget allows.
     fn hedge_request(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
         let Some(PendingRequest { replica, rows }) = &mut gets.requests[index as usize] else { return };
@@ -347,65 +324,4 @@ impl<M> Reads<M> {
             self.comparisons.discard(id, ctx);
         }
     }
-}
-
-impl ComparedGets {
-    /// Answers the single gets of these rows, except those that are gathered.
-    fn answer_single_gets(&self, ctx: &mut Context<'_>, rows: &[u16]) {
-        let Clients::SingleGets(gets) = &self.clients else { return };
-
-        for index in rows.iter().copied().map(usize::from) {
-            let row = &self.rows[index];
-            let values = match row.result {
-                RowResult::Hit(item) => vec![(self.keys.slice(row.key()), detached(item.to_item(&self.buffer)))],
-                RowResult::Miss => Vec::new(),
-                RowResult::Gathered => continue,
-            };
-
-            let value_len = values.first().map(|(_, item)| item.value.len());
-            let counts = ReadCounts { hits: value_len.is_some().into(), misses: value_len.is_none().into() };
-            ctx.tally.count_reads(ReadKind::Get, counts);
-            count_answered_key(ctx, row.token, &self.keys[row.key()], value_len);
-
-            let GetRequest { ticket, with_cas } = gets[index];
-            ctx.effects.push(Effect::Respond(ticket, Response::Values { with_cas, values }));
-        }
-    }
-
-    fn answer_multi_get(&mut self, ctx: &mut Context<'_>) {
-        let Self { clients: Clients::MultiGet { get, gathered }, keys, buffer, rows, .. } = self else { return };
-
-        let mut hits = 0;
-        for (index, row) in rows.iter().enumerate() {
-            let value_len = match row.result {
-                RowResult::Hit(item) => Some(item.value_len as usize),
-                RowResult::Miss => None,
-                RowResult::Gathered => gathered[index].as_ref().map(|item| item.value.len()),
-            };
-            count_answered_key(ctx, row.token, &keys[row.key()], value_len);
-            hits += usize::from(value_len.is_some());
-        }
-        ctx.tally.count_reads(ReadKind::Get, ReadCounts { hits: hits as u64, misses: (rows.len() - hits) as u64 });
-
-        if gathered.is_empty() {
-            return ctx.effects.push(Effect::Respond(get.ticket, Response::Blocks(std::mem::take(buffer))));
-        }
-
-        let mut values = Vec::with_capacity(hits);
-        for (row, gathered) in rows.iter().zip(gathered) {
-            let item = if let RowResult::Hit(item) = row.result { Some(item.to_item(buffer)) } else { gathered.take() };
-            values.extend(item.map(|item| (keys.slice(row.key()), item)));
-        }
-        ctx.effects.push(Effect::Respond(get.ticket, Response::Values { with_cas: get.with_cas, values }));
-    }
-}
-
-/// Copies a value out of the buffer of several gets, if slow clients keep too many such buffers allocated. A connection
-/// copies short values anyway.
-#[inline]
-fn detached(mut item: Item) -> Item {
-    if item.value.len() > INLINE_VALUE_BYTES_MAX && buffer_pool::are_reply_buffers_exhausted() {
-        item.value = Bytes::copy_from_slice(&item.value);
-    }
-    item
 }

@@ -1,11 +1,11 @@
 //! Reads each key of a client's request from its replicas.
 //!
-//! For each key a [`ReadOp`] decides which replica to query next and what the answers mean. This file orders the
-//! candidates and runs the queries.
+//! For each key a [`ReadOp`] decides which replica to query next and what the answers mean. This file runs its
+//! queries.
 
 use memring_cluster::now::{Mono, Now};
 use memring_cluster::quorum::Slots;
-use memring_cluster::read::{ReadOp, ReadStep, staying_answers_needed};
+use memring_cluster::read::{ReadOp, ReadStep, SeenItem, staying_answers_needed};
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -15,6 +15,7 @@ use memring_store::MissReason;
 use smallvec::SmallVec;
 
 use super::ReplyShape;
+use super::candidates::Ranking;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use super::queries::QueryMessages;
 use super::rules::is_only_copy;
@@ -44,7 +45,7 @@ pub(crate) struct Gather<M> {
     /// The number of keys without a result.
     pub(super) waiting: usize,
     /// Whether too few replicas have answered for any key.
-    pub(super) unmet: bool,
+    pub(super) is_unmet: bool,
     /// When other replicas were first queried.
     pub(super) started_at: Option<Mono>,
     pub(super) deadline: Mono,
@@ -66,9 +67,8 @@ pub(crate) enum KeyReadState {
     /// Waiting for this node's value to be read from disk.
     Loading,
     Querying(ReadOp),
-    /// The replicas differ, and the leader is making them agree. Holds the cas token and the access state of the newest
-    /// value found, as it was before the replicas counted this read.
-    Repairing(Option<(u64, AccessInfo)>),
+    /// The replicas differ, and the leader is making them agree. Holds what they have shown of the newest item, if any.
+    Repairing(Option<SeenItem>),
     /// The read has not started, or a write (`gat`) supplies its result.
     Idle,
     /// The read has not started, and this replica has failed to confirm it in time, so it is queried last.
@@ -110,7 +110,7 @@ impl<M> Gather<M> {
     #[inline]
     pub(super) fn count_key_unmet(&mut self, counters: &Counters) {
         self.count_key_done();
-        self.unmet = true;
+        self.is_unmet = true;
         counters.reads_unmet.increment();
     }
 }
@@ -169,8 +169,12 @@ impl<'a> KeyReader<'a> {
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
 
+        let candidates = self.candidates(&read.key, replicas, writer);
         let next = layout.and_then(|layout| layout.next_replicas(partition));
-        let mut op = self.read_op(&read.key, replicas, next, level, writer);
+        let mut op = match next {
+            None => ReadOp::new(candidates, needed),
+            Some(next) => self.read_during_move(candidates, level, replicas, next),
+        };
         if let KeyReadState::Avoiding(slot) = read.state {
             op.avoid(slot);
         }
@@ -312,19 +316,12 @@ impl<'a> KeyReader<'a> {
         self.advance(read_id, read)
     }
 
-    /// Plans the read of a key from its replicas at a level. `writer`, the replica that takes the writes, comes right
-    /// after this node if its copy may be ahead, and else the keeper, which has the value of a cold item. While the
-    /// partition moves to the replicas `next`, those that stay come first. If its only replica is leaving the ring, the
-    /// read may fall back to the nodes that take over.
-    fn read_op(
-        &mut self,
-        key: &Key,
-        replicas: &[Slot],
-        next: Option<&[Slot]>,
-        level: Level,
-        writer: Option<LastWriter>,
-    ) -> ReadOp {
-        let mut candidates = self.candidates(replicas);
+    /// Returns a key's replicas in the order in which they are queried. After this node comes `writer`, the replica that
+    /// takes the writes, if its copy may be ahead. Then comes the keeper, which has the value of a cold item.
+    #[inline(always)]
+    fn candidates(&mut self, key: &Key, replicas: &[Slot], writer: Option<LastWriter>) -> Slots {
+        let mut candidates = self.ranking().candidates(replicas);
+
         if self.shared.keepers.has_spares()
             && let Some(keeper) = self.shared.first_other_keeper(self.topology, key.into())
         {
@@ -333,11 +330,16 @@ impl<'a> KeyReader<'a> {
         if let Some(writer) = writer
             && self.shared.peers.prefers_writer(self.topology, writer, self.now.mono)
         {
-            self.move_forward(&mut candidates, writer.slot);
+            self.ranking().prefer(&mut candidates, writer.slot);
         }
+        candidates
+    }
 
+    /// Plans the read of a partition that moves from `replicas` to `next`. Those that stay come first. If its only
+    /// replica is leaving the ring, the read may fall back to the nodes that take over.
+    #[cold]
+    fn read_during_move(&self, mut candidates: Slots, level: Level, replicas: &[Slot], next: &[Slot]) -> ReadOp {
         let needed = level.needed(replicas.len());
-        let Some(next) = next else { return ReadOp::new(candidates, needed) };
 
         // At level one, the first candidate may be the only replica with the client's last write, even if it is leaving.
         let others = candidates.get_mut(usize::from(needed == 1)..).unwrap_or_default();
@@ -354,71 +356,18 @@ impl<'a> KeyReader<'a> {
     fn prefer_keeper(&mut self, candidates: &mut Slots, key: &Key, keeper: Slot) {
         let is_near_peer = |slot: &Slot| Some(*slot) != self.topology.me() && !self.topology.is_far(*slot);
         let nearest = candidates.first().copied().filter(|slot| self.topology.is_far(keeper) && is_near_peer(slot));
-        self.move_forward(candidates, keeper);
+        self.ranking().prefer(candidates, keeper);
 
         if let Some(nearest) = nearest
             && self.queries.history.is_read_again(key.digest().token())
         {
-            self.move_forward(candidates, nearest);
+            self.ranking().prefer(candidates, nearest);
         }
     }
 
-    /// Makes a replica the first candidate after this node.
-    fn move_forward(&self, candidates: &mut Slots, slot: Slot) {
-        let first = usize::from(candidates.first().copied() == self.topology.me());
-        if let Some(offset) = candidates.iter().skip(first).position(|candidate| *candidate == slot) {
-            candidates[first..=first + offset].rotate_right(1);
-        }
-    }
-
-    /// Returns a key's replicas, best first: this node, then healthy ones with slow ones last, then those that may
-    /// still answer. Silent and failed replicas are left out, so that no read waits for them, unless their links may
-    /// only be congested.
-    fn candidates(&self, replicas: &[Slot]) -> Slots {
-        let mut candidates = Slots::from_slice(replicas);
-        if let Some(own_index) = replicas.iter().position(|slot| Some(*slot) == self.topology.me()) {
-            for at in (0..own_index).rev() {
-                candidates.swap(at, at + 1);
-            }
-        }
-
-        let topology = self.topology;
-        let all_usable = candidates.iter().all(|slot| self.shared.peers.is_usable(topology, *slot));
-        if topology.has_far() || !all_usable || !self.shared.peers.none_is_slow() {
-            let mut ranked: SmallVec<[(u8, Slot); 4]> =
-                candidates.iter().map(|slot| (self.rank(*slot), *slot)).collect();
-            ranked.sort_by_key(|(rank, _)| *rank);
-            candidates.iter_mut().zip(ranked).for_each(|(candidate, (_, slot))| *candidate = slot);
-        }
-
-        if !all_usable {
-            self.remove_silent(&mut candidates);
-        }
-        candidates
-    }
-
-    /// Removes the silent replicas, and moves those to the end whose links were congested a moment ago.
-    #[cold]
-    fn remove_silent(&self, candidates: &mut Slots) {
-        let Self { shared, topology, now, worker, .. } = *self;
-        let is_silent = |slot: Slot| shared.peers.is_silent(topology, slot);
-        let may_be_congested = |slot: Slot| shared.peers.was_congested(topology, slot, worker, now.mono);
-
-        candidates.retain(|slot| !is_silent(*slot) || may_be_congested(*slot));
-        candidates.sort_by_key(|slot| is_silent(*slot));
-    }
-
-    /// Ranks a replica by its drawbacks, of which the first counts most. The best replica has the lowest rank.
-    fn rank(&self, slot: Slot) -> u8 {
-        let Self { shared, topology, .. } = *self;
-        let drawbacks = [
-            Some(slot) != topology.me(),
-            !shared.peers.is_usable(topology, slot),
-            !topology.is_up(slot),
-            shared.peers.is_slow(topology, slot),
-            topology.is_far(slot),
-        ];
-        drawbacks.into_iter().fold(0, |rank, has_drawback| rank << 1 | u8::from(has_drawback))
+    #[inline(always)]
+    fn ranking(&self) -> Ranking<'a> {
+        Ranking { shared: self.shared, topology: self.topology, worker: self.worker, now: self.now.mono }
     }
 }
 

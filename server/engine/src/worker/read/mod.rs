@@ -5,7 +5,9 @@
 //! repair: it brings the newest version to a majority and returns it. Readers never write back, so copies change in
 //! only one way.
 
+mod candidates;
 mod compare;
+mod compared_gets;
 mod confirmation;
 mod digest_set;
 mod gather;
@@ -33,7 +35,7 @@ use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 use memring_store::PREFETCH_KEYS_MAX;
 
-use self::compare::ComparedGets;
+use self::compared_gets::ComparedGets;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
@@ -225,7 +227,7 @@ impl<M> Reads<M> {
 
         let waiting = reads.len();
         let deadline = ctx.mono().after(READ_TIMEOUT);
-        Gather { shape, level, is_access, reads, miss_reasons, waiting, unmet: false, started_at: None, deadline }
+        Gather { shape, level, is_access, reads, miss_reasons, waiting, is_unmet: false, started_at: None, deadline }
     }
 
     /// Reads the local copy if one copy is enough, and it is complete and has the item. After `None` the caller must
@@ -344,7 +346,7 @@ impl<M> Reads<M> {
                 // Report the access state from before this read, which the replicas have already counted. If the leader
                 // returned another value than the one found then, treat it as never fetched.
                 let seen = match before {
-                    Some((cas, seen)) if cas == fetched.item.cas => seen,
+                    Some(before) if before.cas == fetched.item.cas => before.access,
                     _ => AccessInfo { fetched: false, ..fetched.access },
                 };
                 Ok(Some((fetched.item, seen)))
@@ -390,7 +392,7 @@ impl<M> Reads<M> {
     /// Answers the client, or queues the result for its meta command. A key without a result is a miss.
     fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(gather) = self.gathers.get_mut(id) else { return };
-        let Gather { ref shape, ref mut reads, ref miss_reasons, unmet, started_at, .. } = *gather;
+        let Gather { ref shape, ref mut reads, ref miss_reasons, is_unmet, started_at, .. } = *gather;
         if let Some(started_at) = started_at {
             self.hedging.on_ended(ctx.mono().since(started_at));
         }
@@ -402,7 +404,7 @@ impl<M> Reads<M> {
                 ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
             }
 
-            let response = match unmet_error(ctx, unmet) {
+            let response = match unmet_error(ctx, is_unmet) {
                 Some(error) => error,
                 None => values_response(ctx, reads, with_cas, kind),
             };
@@ -413,10 +415,10 @@ impl<M> Reads<M> {
         let Some(Gather { shape, mut reads, .. }) = self.gathers.close(id, ctx) else { return };
         match shape {
             ReplyShape::Values { .. } => unreachable!("it was answered above"),
-            ReplyShape::Compared(get, rows) => self.on_gathered(ctx, get, &rows, reads, unmet_error(ctx, unmet)),
+            ReplyShape::Compared(get, rows) => self.on_gathered(ctx, get, &rows, reads, unmet_error(ctx, is_unmet)),
             ReplyShape::Meta(call) => {
                 if let Some(KeyRead { key, mut state, .. }) = reads.pop() {
-                    let result = if unmet { Err(ReadUnmet) } else { Ok(state.take_hit()) };
+                    let result = if is_unmet { Err(ReadUnmet) } else { Ok(state.take_hit()) };
                     self.ended.push_back(EndedMetaRead { key, call, result });
                 }
             }

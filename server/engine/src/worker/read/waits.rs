@@ -18,7 +18,7 @@ impl<M> Reads<M> {
         let Some(gather) = self.gathers.get_mut(id) else { return };
         let now = ctx.mono();
         if now >= gather.deadline {
-            gather.unmet = true;
+            gather.is_unmet = true;
             ctx.counters.reads_unmet.add(gather.waiting as u64);
             return self.finish_gather(ctx, id);
         }
