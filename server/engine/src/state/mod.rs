@@ -41,12 +41,12 @@ pub use self::crawler::CrawlerState;
 pub use self::feed::Feed;
 use self::flush::FlushSync;
 pub use self::flush::Flushes;
-pub(crate) use self::members::PingReport;
 pub use self::members::{
     Admission, ClusterState, CopyProgress, DrainState, DrainView, Layout, Lifecycle, LinkPermit, PeerAddresses,
     Topology, TopologyPeer,
 };
 use self::members::{Heartbeat, PeerFeatures, PeerHealth, Topologies};
+pub(crate) use self::members::{PingReport, Shortfall};
 pub use self::persistence::{LossCause, Losses, Persistence, alone, header, saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{

@@ -12,6 +12,13 @@ use crate::state::{Layout, Shared, Topology};
 /// The `synced_permille` of a node whose copies are all complete.
 pub(super) const ALL_SYNCED: u16 = 1000;
 
+/// How many copies a write has got, of those that its consistency level needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shortfall {
+    pub(crate) acknowledged: usize,
+    pub(crate) needed: usize,
+}
+
 impl ClusterState {
     /// What the ring can do with the members that are up.
     pub fn availability(&self) -> Arc<Availability> {
@@ -51,13 +58,13 @@ impl ClusterState {
 
     /// The text of the error for too few copies: how many of how many, if known. Without a ring nothing was tried, so
     /// nothing is in doubt.
-    pub(crate) fn unmet_text(&self, topology: &Topology, copies: Option<(usize, usize)>) -> String {
+    pub(crate) fn unmet_text(&self, topology: &Topology, shortfall: Option<Shortfall>) -> String {
         if !topology.has_member_up() && topology.me().is_none() {
             return self.no_ring_text();
         }
 
-        match copies {
-            Some((acknowledged, needed)) => format!("quorum not reached ({acknowledged} of {needed})"),
+        match shortfall {
+            Some(Shortfall { acknowledged, needed }) => format!("quorum not reached ({acknowledged} of {needed})"),
             None => "quorum not reached".to_owned(),
         }
     }

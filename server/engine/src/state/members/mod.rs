@@ -34,6 +34,7 @@ mod topology;
 use dashmap::DashMap;
 
 pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
+pub(crate) use self::availability::Shortfall;
 pub use self::cluster_state::ClusterState;
 pub(crate) use self::cluster_state::{AdvertisedList, PingReport};
 pub(super) use self::features::PeerFeatures;

@@ -56,7 +56,7 @@ impl Commands {
                 return self.deferred.resume(tickets, |_| Plan::StartAlone);
             }
             WriteResult::Done(actual) => actual,
-            WriteResult::Unmet { .. } => return self.deferred.resume(tickets, |_| Plan::Answer(end.clone())),
+            WriteResult::Unmet(_) => return self.deferred.resume(tickets, |_| Plan::Answer(end.clone())),
         };
 
         let mut outcomes = Vec::with_capacity(tickets.len());

@@ -17,6 +17,7 @@ mod members;
 mod merge;
 mod meta;
 pub(crate) mod meta_answers;
+mod meta_requests;
 mod node_list;
 mod parent;
 
@@ -137,14 +138,14 @@ impl Commands {
             Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
             // The refusal tells the client that the old value is gone.
-            Requester::Refused(ticket, _) if matches!(end, WriteResult::Unmet { .. }) => {
+            Requester::Refused(ticket, _) if matches!(end, WriteResult::Unmet(_)) => {
                 answer_write(ctx, ticket, &mutation, end)
             }
             Requester::Refused(ticket, reason) => answer_rejected(ctx, ticket, reason),
             Requester::Read(read_id) => {
                 let outcome = match end {
                     WriteResult::Done(outcome) => Some(outcome),
-                    WriteResult::Unmet { .. } => None,
+                    WriteResult::Unmet(_) => None,
                 };
                 self.reads.on_repaired(ctx, read_id, outcome);
             }
@@ -152,7 +153,7 @@ impl Commands {
                 let result = match end {
                     WriteResult::Done(MutationOutcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
                     WriteResult::Done(_) => Ok(None),
-                    WriteResult::Unmet { .. } => Err(ReadUnmet),
+                    WriteResult::Unmet(_) => Err(ReadUnmet),
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
@@ -402,10 +403,12 @@ fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Op
             ctx.shared.telemetry.details.note_delete(key);
             write(key_of(key), Mutation::Remove(RemoveMutation::default()))
         }
-        Command::MetaGet(request) => meta::meta_get(ctx, ticket, request),
-        Command::MetaSet { request, mode, value } => meta::meta_set(ctx, ticket, request, *mode, value),
-        Command::MetaDelete(request) => meta::meta_delete(ctx, ticket, request),
-        Command::MetaArithmetic { request, direction } => meta::meta_arithmetic(ctx, ticket, request, *direction),
+        Command::MetaGet(request) => meta_requests::meta_get(ctx, ticket, request),
+        Command::MetaSet { request, mode, value } => meta_requests::meta_set(ctx, ticket, request, *mode, value),
+        Command::MetaDelete(request) => meta_requests::meta_delete(ctx, ticket, request),
+        Command::MetaArithmetic { request, direction } => {
+            meta_requests::meta_arithmetic(ctx, ticket, request, *direction)
+        }
         _ => return None,
     })
 }
@@ -428,7 +431,7 @@ fn count_ended_write(ctx: &Context<'_>, write: &EndedWrite<WriteParent>) {
             }
             ctx.shared.sample_write(write.key.digest().token(), write.key.as_bytes(), &write.mutation, outcome);
         }
-        WriteResult::Unmet { .. } => {
+        WriteResult::Unmet(_) => {
             if is_from_client && matches!(write.mutation, Mutation::Store(_)) {
                 ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
             }
@@ -475,9 +478,9 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
             ctx.tally.count_write(mutation, &outcome);
             response_to(outcome)
         }
-        WriteResult::Unmet { acknowledged, needed } => {
+        WriteResult::Unmet(shortfall) => {
             ctx.counters.writes_unmet.increment();
-            Response::Unmet(ctx.shared.cluster.unmet_text(ctx.topology, Some((acknowledged, needed))))
+            Response::Unmet(ctx.shared.cluster.unmet_text(ctx.topology, Some(shortfall)))
         }
     };
     ctx.effects.push(Effect::Respond(ticket, response));

@@ -41,7 +41,7 @@ pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
 use self::held_gets::{HeldGets, KeyBuffer};
 use self::queries::QueryMessages;
-pub(crate) use self::rules::{is_observed, is_only_copy};
+pub(crate) use self::rules::{count_answered_key, is_observed, is_only_copy};
 pub(crate) use self::values::key_of;
 use self::values::values_response;
 use super::runtime::context::Context;

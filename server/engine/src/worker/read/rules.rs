@@ -28,7 +28,7 @@ pub(crate) fn is_only_copy(topology: &Topology, partition: Partition) -> bool {
 ///
 /// Call it when the get is answered: a get that falls back would otherwise count twice.
 #[inline(always)]
-pub(super) fn count_answered_key(ctx: &Context<'_>, token: Token, key: &[u8], value_len: Option<usize>) {
+pub(crate) fn count_answered_key(ctx: &Context<'_>, token: Token, key: &[u8], value_len: Option<usize>) {
     ctx.tally.count_in_namespace(key, value_len.is_some());
     ctx.shared.sample_read(token, key, value_len);
     if let Some(value_len) = value_len {

@@ -59,6 +59,7 @@ use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
+use crate::state::Shortfall;
 
 /// After this time the coordinator tries another replica if the leader is silent and the write may be repeated.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
@@ -167,7 +168,7 @@ impl<P> Writes<P> {
             deadline,
         };
         if replicas == 0 || copies > replicas {
-            return self.end(write, WriteResult::Unmet { acknowledged: 0, needed: copies });
+            return self.end(write, WriteResult::Unmet(Shortfall { acknowledged: 0, needed: copies }));
         }
 
         write.id = new_id(ctx, &write);
@@ -305,7 +306,8 @@ impl<P> Writes<P> {
             }
             WriteReply::InDoubt { acknowledged, needed } => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
-                self.end(write, WriteResult::Unmet { acknowledged: acknowledged.into(), needed: needed.into() });
+                let shortfall = Shortfall { acknowledged: acknowledged.into(), needed: needed.into() };
+                self.end(write, WriteResult::Unmet(shortfall));
             }
         }
     }

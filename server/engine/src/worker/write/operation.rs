@@ -13,6 +13,7 @@ use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::short::ShortWrite;
+use crate::state::Shortfall;
 use crate::worker::runtime::purpose::WriteAttempt;
 
 /// How long a write is tried before it is given up as in doubt.
@@ -133,7 +134,7 @@ impl<P> WriteOp<P> {
 
     /// The result for a client that cannot be told whether the write has taken effect.
     pub(super) fn in_doubt(&self) -> WriteResult {
-        WriteResult::Unmet { acknowledged: 0, needed: self.copies }
+        WriteResult::Unmet(Shortfall { acknowledged: 0, needed: self.copies })
     }
 
     /// Whether an attempt before the present one may have been applied.
@@ -160,11 +161,8 @@ pub(crate) struct EndedWrite<P> {
 #[derive(Clone, Debug)]
 pub(crate) enum WriteResult {
     Done(MutationOutcome),
-    /// In doubt, with how many copies are known and how many are needed.
-    Unmet {
-        acknowledged: usize,
-        needed: usize,
-    },
+    /// Too few replicas have acknowledged the write, which may have been applied.
+    Unmet(Shortfall),
 }
 
 /// Whether this is a set or delete at level one, which one replica does alone.

@@ -351,7 +351,7 @@ impl Replays {
 
         let end = match result {
             WriteResult::Done(_) if !is_missed => ReplayEnd::Done,
-            WriteResult::Unmet { acknowledged: 1.., .. } => ReplayEnd::Refused,
+            WriteResult::Unmet(shortfall) if shortfall.acknowledged > 0 => ReplayEnd::Refused,
             _ => ReplayEnd::Retry,
         };
         self.end(ctx, missed, end);
