@@ -22,6 +22,7 @@ mod copy_history;
 mod copy_log;
 mod departure;
 mod estimate;
+mod fetch_requests;
 mod fetcher;
 mod handover;
 mod hint_disk;
