@@ -7,15 +7,16 @@
 //! - `file`: the interface of a file, and the read of one value
 //! - `writer`: writes values and footers, and handles failures
 //! - `cleaner`: the writer's regular work, which frees segments
-//! - `restart`, `header`: the start and the graceful shutdown of a run, and their record in the file
+//! - `startup`, `shutdown`, `header`: the start and the graceful shutdown of a run, and their record in the file
 
 mod cleaner;
 mod file;
 mod header;
-mod restart;
+mod shutdown;
+mod startup;
 mod writer;
 
 pub use self::file::{DiskFile, read};
 pub use self::header::MAGIC as FILE_MAGIC;
-pub use self::restart::DiskScan;
+pub use self::startup::DiskScan;
 pub use self::writer::DiskWriter;

@@ -1,23 +1,18 @@
-//! Keeps the values on a disk across a restart.
+//! Finds the values on a disk when a node starts, by the [footer](memring_store::disk::footer) of each segment.
 //!
-//! A graceful shutdown rewrites the [footer](memring_store::disk::footer) of each segment with only the live items.
-//!
-//! A node that was alone also records the stop in the header (`closed`), and its next run trusts the footers, because
-//! no key can have changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery
-//! receives exactly its version from another replica, or if the member's snapshot lists it.
+//! The footers are *trusted* if the last run was alone and has recorded its stop in the header, because no key can have
+//! changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery receives exactly its
+//! version from another replica, or if the member's snapshot lists it.
 
-use std::io;
-
-use memring_cluster::now::{Mono, Now};
-use memring_protocol::entry::{UnixMillis, WallOffset};
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_cluster::now::Mono;
+use memring_protocol::entry::UnixMillis;
 use memring_store::disk::WriteStream;
-use memring_store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
+use memring_store::disk::footer::{END_BYTES, decode_label};
 
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
 use super::writer::{DiskWriter, Footer};
 use crate::state::LossCause;
-use crate::state::alone::{AloneStop, ItemLoader};
+use crate::state::alone::ItemLoader;
 
 /// What the scan of a disk's file found at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -56,6 +51,7 @@ impl DiskWriter {
     /// run.
     pub fn open(&mut self, now: Mono, wall: UnixMillis, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
         let last_run = self.read_header(wall);
+
         let is_marked_in_use = self.begin_run(now);
         if !is_marked_in_use && last_run.closed.is_some() {
             return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
@@ -70,6 +66,7 @@ impl DiskWriter {
             let _ = self.write_header(&last_run);
             return None;
         };
+
         self.report_losses(&scan);
         Some(DiskScan { snapshot: last_run.snapshot, ..scan })
     }
@@ -95,8 +92,9 @@ impl DiskWriter {
         mut keep_going: impl FnMut(u64, u64) -> bool,
     ) -> Option<DiskScan> {
         // The first half of the progress is finding the used regions, and the second half reading their footers.
-        let half = u64::from(self.tier.config().segments);
-        let mut used = self.find_used_regions(|done| keep_going(done, 2 * half))?;
+        let steps_per_half = u64::from(self.tier.config().segments);
+        let steps = 2 * steps_per_half;
+        let mut used = self.find_used_regions(|searched| keep_going(searched, steps))?;
 
         // If memory is too small, keep the newest values. Trusted stubs evict earlier ones, so they load oldest first.
         // Unverified values stop at a limit, so they load newest first.
@@ -107,8 +105,8 @@ impl DiskWriter {
 
         let mut scan = DiskScan { is_trusted: trusted.is_some(), ..DiskScan::default() };
         for (done, next) in (0..).zip(&used) {
-            let progress = half + done * half / used.len() as u64;
-            if !keep_going(progress, 2 * half) {
+            let steps_done = steps_per_half + done * steps_per_half / used.len() as u64;
+            if !keep_going(steps_done, steps) {
                 return None;
             }
             self.restore_region(wall, next.region, trusted, &mut scan);
@@ -171,89 +169,22 @@ impl DiskWriter {
     fn read_header(&self, wall: UnixMillis) -> RunRecord {
         let Ok(header) = self.read(0, header::BYTES) else { return RunRecord::NONE };
 
-        let time_fault = |closed: CleanShutdown| closed.stop.check(self.shared.settings(), wall).err();
-        let reason = match self.identity.decode_header(&header) {
-            Ok(last_run) if let Some(error) = last_run.closed.and_then(time_fault) => HeaderError::Time(error),
-            Ok(last_run) if last_run.delayed.is_some() && self.shared.settings().joining => HeaderError::PendingFlush,
-            Ok(last_run) => return last_run,
-            Err(reason) => reason,
-        };
-
-        self.shared.losses.report(reason.cause(), format!("not trusting {}: {reason}", self.file.name()));
-        RunRecord::NONE
+        self.usable_record(&header, wall).unwrap_or_else(|reason| {
+            self.shared.losses.report(reason.cause(), format!("not trusting {}: {reason}", self.file.name()));
+            RunRecord::NONE
+        })
     }
 
-    /// Records, at a graceful shutdown, which snapshot this run wrote beside the file. Any later run erases the record.
-    pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
-        self.write_header(&RunRecord { snapshot, ..RunRecord::NONE })
-    }
+    fn usable_record(&self, header: &[u8], wall: UnixMillis) -> Result<RunRecord, HeaderError> {
+        let settings = self.shared.settings();
+        let last_run = self.identity.decode_header(header)?;
 
-    /// Writes the values that are only in memory, at a graceful shutdown after all changes have ceased. `keep_going`
-    /// receives the completed and the total steps, and returns false to stop.
-    pub fn write_out(&mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) {
-        for partition in Partition::all() {
-            if !keep_going(partition.index() as u64, PARTITIONS.into()) {
-                return;
-            }
-
-            self.shared.store.disk_values().write_out(now.cluster, &self.tier, partition);
-            if self.tier.has_work() {
-                self.work(now);
-            }
+        if let Some(closed) = last_run.closed {
+            closed.stop.check(settings, wall).map_err(HeaderError::Time)?;
         }
-    }
-
-    /// Rewrites the footers, newest first, as the last step of a graceful shutdown. Returns how many segments were
-    /// skipped because `keep_going` returned false.
-    pub fn close(mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
-        self.flush(now);
-
-        // A node that has handed off its partitions, or has not recovered them yet, will need values that are not in
-        // its store.
-        let stopped_alone_at = self.shared.persistence().stop_time_if_alone(now.cluster);
-        let is_complete = self.shared.topology().me().is_some() && self.shared.is_synced();
-        if !is_complete && !self.shared.lifecycle.has_restored() {
-            return Ok(0);
+        if last_run.delayed.is_some() && settings.joining {
+            return Err(HeaderError::PendingFlush);
         }
-
-        // The run's id must not be 0, which means "not closed".
-        let run = self.shared.settings().seed | 1;
-        // Times are saved by the wall clock, with which the next run begins.
-        let ahead = self.shared.persistence().saving_offset();
-        if let Some(at) = stopped_alone_at {
-            let closed = CleanShutdown { run, stop: AloneStop { at, flush: self.shared.persistence().flush_state() } };
-            let delayed = self.shared.persistence().delayed_prefix_table();
-            self.write_header(&RunRecord { closed: Some(closed), snapshot: 0, delayed })?;
-        }
-
-        let mut numbers = self.tier.segment_numbers();
-        let all = numbers.len() as u64;
-        while keep_going(all - numbers.len() as u64, all)
-            && let Some(number) = numbers.pop()
-        {
-            self.rewrite_footer(now, number, run, ahead)?;
-        }
-        Ok(numbers.len())
-    }
-
-    /// Replaces the footer of a segment by one that lists only its live items, and names `run` as having closed it.
-    fn rewrite_footer(&self, now: Now, number: u64, run: u64, ahead: WallOffset) -> io::Result<()> {
-        let segment = self.tier.segment(number).expect("only the writer removes segments");
-        let written = self.read_footer(segment.region).stubs;
-        let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
-        let mut stubs: Vec<_> =
-            own.filter_map(|stub| self.shared.store.disk_values().current_stub(now.cluster, stub)).collect();
-        if stubs.is_empty() {
-            self.erase_footer(segment.region);
-            return Ok(());
-        }
-
-        for stub in &mut stubs {
-            stub.item.expiry = stub.item.expiry.on_wall(ahead);
-        }
-
-        let label = SegmentLabel { segment: number, closed_by: run, promoted: segment.stream.promoted };
-        self.write_block(segment.region, self.new_chain(segment.region), label, &stubs)?;
-        Ok(())
+        Ok(last_run)
     }
 }
