@@ -901,8 +901,8 @@ mutant flushed_is_unapplied retries/a_retried_set_does_not_return_after_a_flush 
 
 # A lookup beside writes in flight.
 mutant neighbour_spoils_lookup evictions/an_item_on_a_majority server/engine/src/state/copies/roles.rs \
-  'counters.any(' \
-  'counters.all('
+  'is_partition_idle || self.token_changes' \
+  'is_partition_idle && self.token_changes'
 mutant spoiled_lookup_used evictions/a_lookup_waits server/engine/src/worker/write/certainty.rs \
   'self.repeats >= REPEATS_MAX' \
   'true'

@@ -9,24 +9,13 @@
 
 use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::Duration;
 
+use memring_cluster::now::Mono;
 use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
-use memring_cluster::now::Mono;
-
-/// Bits for the number of a slot, or of none.
-const SLOT_BITS: u32 = 16;
-
-/// Unpacks to no [`LastWriter`], because no slot has this number.
-const NO_WRITER: u64 = u16::MAX as u64;
-
-const NEVER_ANSWERED: Mono = Mono(0);
-
-/// How long other replicas may lack a write: far longer than one message takes, and short beside the time between two
-/// writes of a partition.
-const AHEAD_FOR: Duration = Duration::from_millis(250);
+use super::change_counter::ChangeCounter;
+use super::last_writer::{AtomicLastWriter, LastWriter};
 
 /// Keys share this many counters of absences and of changes. A collision only repeats a lookup.
 const KEY_COUNTERS: u64 = 1 << 14;
@@ -50,7 +39,9 @@ pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
     /// Whether the copy was synced until a long isolation, and has lost no entry since.
     unverified: Box<[AtomicBool]>,
+    /// See [`Self::copy_id`].
     copy_ids: Box<[AtomicU64]>,
+    /// See [`Self::term_start`].
     term_starts: Box<[AtomicU64]>,
     writes: Box<[WriteState]>,
     /// By token, and not by partition: a missing key in heavy use must not delay the lookups of its neighbours.
@@ -70,61 +61,27 @@ struct WriteState {
     taking_over: AtomicBool,
     /// Whether that claim is held to pass the partition to another leader.
     transferring: AtomicBool,
-    /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
-    writer: AtomicU64,
+    writer: AtomicLastWriter,
     changes: ChangeCounter,
     /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
     consultations: AtomicU32,
 }
 
-/// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
-#[derive(Debug, Default)]
-struct ChangeCounter {
-    begun: AtomicU32,
-    ended: AtomicU32,
-}
-
 /// The changes that had ended at some moment, in the counters of a key: see [`PartitionRoles::is_idle_since`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct EndedChanges([u32; 2]);
-
-/// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct LastWriter {
-    pub(crate) slot: Slot,
-    /// [`NEVER_ANSWERED`] if another replica has only named it.
-    answered: Mono,
-}
-
-impl LastWriter {
-    /// Whether the replica has just answered a write of this node's clients, which other replicas may not have yet.
-    /// Reads at consistency level one go there then, even if another replica is nearer or faster. Querying replicas for
-    /// writes in flight would cost every get a message.
-    pub(crate) fn is_ahead(&self, now: Mono) -> bool {
-        self.answered != NEVER_ANSWERED && now.since(self.answered) < AHEAD_FOR
-    }
-
-    /// Packs the time into the upper bits and the slot's number into the lower ones.
-    fn pack(self) -> u64 {
-        self.answered.0 << SLOT_BITS | u64::from(self.slot.number())
-    }
-
-    fn unpack(packed: u64) -> Option<Self> {
-        let slot = Slot::new((packed & ((1 << SLOT_BITS) - 1)) as u16)?;
-        Some(Self { slot, answered: Mono(packed >> SLOT_BITS) })
-    }
+pub(crate) struct EndedChanges {
+    in_partition: u32,
+    of_token: u32,
 }
 
 impl PartitionRoles {
     pub(in crate::state) fn new() -> Self {
-        let write_state = |_| WriteState { writer: AtomicU64::new(NO_WRITER), ..WriteState::default() };
-
         Self {
             synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             unverified: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             term_starts: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
-            writes: (0..PARTITIONS).map(write_state).collect(),
+            writes: (0..PARTITIONS).map(|_| WriteState::default()).collect(),
             absences: (0..KEY_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             key_changes: (0..KEY_COUNTERS).map(|_| ChangeCounter::default()).collect(),
             terms_begun: AtomicU64::new(0),
@@ -207,18 +164,18 @@ impl PartitionRoles {
     pub(crate) fn forget(&self, partition: Partition) {
         self.writes[partition.index()].ballot.store(Ballot::NONE.0, Ordering::Release);
         self.writes[partition.index()].digests_match.store(false, Ordering::Release);
-        self.writes[partition.index()].writer.store(NO_WRITER, Ordering::Relaxed);
+        self.writes[partition.index()].writer.clear();
     }
 
-    /// True for the one thread that may take the partition over. False also if this node already leads a term above
-    /// `above`: another thread may have gained it, and a second takeover would refuse its writes.
-    pub(crate) fn claim_takeover(&self, partition: Partition, above: Ballot) -> bool {
+    /// True for the one thread that may take the partition over. False also if this node already leads a term after
+    /// the ballot `after`: another thread may have gained it, and a second takeover would refuse its writes.
+    pub(crate) fn claim_takeover(&self, partition: Partition, after: Ballot) -> bool {
         let was_claimed = self.writes[partition.index()].taking_over.swap(true, Ordering::AcqRel);
         if was_claimed {
             return false;
         }
 
-        let leads_already = self.term(partition).is_some_and(|current| current.ballot > above);
+        let leads_already = self.term(partition).is_some_and(|current| current.ballot > after);
         if leads_already {
             self.end_takeover(partition);
             return false;
@@ -251,46 +208,45 @@ impl PartitionRoles {
     /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
     #[inline]
     pub(crate) fn begin_change(&self, key: &Key) {
-        for counter in self.change_counters(key) {
-            counter.begun.fetch_add(1, Ordering::SeqCst);
-        }
+        self.partition_changes(key.partition()).begin();
+        self.token_changes(key).begin();
     }
 
-    /// Counts a change that is on a majority, was left to its coordinator, or was given up.
+    /// Counts a change that is on a majority, was left to its coordinator, or has failed.
     #[inline]
     pub(crate) fn end_change(&self, key: &Key) {
-        for counter in self.change_counters(key) {
-            let ended_before = counter.ended.fetch_add(1, Ordering::SeqCst);
-
-            // The begun changes are read last, so other threads can only raise the difference.
-            debug_assert!(
-                counter.begun.load(Ordering::SeqCst).wrapping_sub(ended_before) as i32 > 0,
-                "a change ends only after it has begun"
-            );
-        }
+        self.partition_changes(key.partition()).end();
+        self.token_changes(key).end();
     }
 
     pub(crate) fn changes_ended(&self, key: &Key) -> EndedChanges {
-        EndedChanges(self.change_counters(key).map(|counter| counter.ended.load(Ordering::SeqCst)))
+        EndedChanges {
+            in_partition: self.partition_changes(key.partition()).ended(),
+            of_token: self.token_changes(key).ended(),
+        }
     }
 
     /// True only if no change of the key has been in flight since `ended` was read. Either counter can prove that.
     pub(crate) fn is_idle_since(&self, key: &Key, ended: EndedChanges) -> bool {
-        let mut counters = self.change_counters(key).into_iter().zip(ended.0);
-        counters.any(|(counter, ended)| counter.begun.load(Ordering::SeqCst) == ended)
+        let is_partition_idle = self.partition_changes(key.partition()).is_idle_since(ended.in_partition);
+        is_partition_idle || self.token_changes(key).is_idle_since(ended.of_token)
     }
 
     /// Whether no change of the partition is in flight.
     pub(crate) fn is_drained(&self, partition: Partition) -> bool {
-        let ChangeCounter { begun, ended } = &self.writes[partition.index()].changes;
-        ended.load(Ordering::SeqCst) == begun.load(Ordering::SeqCst)
+        let changes = self.partition_changes(partition);
+        changes.is_idle_since(changes.ended())
     }
 
-    /// The first follows from the token's high bits, and the second from its low ones.
     #[inline]
-    fn change_counters(&self, key: &Key) -> [&ChangeCounter; 2] {
-        let by_token = (key.digest().token().0 % KEY_COUNTERS) as usize;
-        [&self.writes[key.partition().index()].changes, &self.key_changes[by_token]]
+    fn partition_changes(&self, partition: Partition) -> &ChangeCounter {
+        &self.writes[partition.index()].changes
+    }
+
+    /// A partition follows from a token's high bits. This counter follows from its low ones, so other keys share it.
+    #[inline]
+    fn token_changes(&self, key: &Key) -> &ChangeCounter {
+        &self.key_changes[(key.digest().token().0 % KEY_COUNTERS) as usize]
     }
 
     /// Counts a write that found the key on no replica, and stored no tombstone. Call it under the shard's lock.
@@ -318,18 +274,17 @@ impl PartitionRoles {
 
     /// The replica that took the partition's writes when this node last heard: its leader, if there is one.
     pub(crate) fn writer(&self, partition: Partition) -> Option<LastWriter> {
-        LastWriter::unpack(self.writes[partition.index()].writer.load(Ordering::Relaxed))
+        self.writes[partition.index()].writer.load()
     }
 
     /// Records the leader that another replica has named.
     pub(crate) fn set_writer(&self, partition: Partition, slot: Slot) {
-        self.note_written(partition, slot, NEVER_ANSWERED);
+        self.writes[partition.index()].writer.store(LastWriter::named(slot));
     }
 
     /// Records that a replica has answered a write of this node's clients.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
-        let writer = LastWriter { slot, answered: now };
-        self.writes[partition.index()].writer.store(writer.pack(), Ordering::Relaxed);
+        self.writes[partition.index()].writer.store(LastWriter::answered(slot, now));
     }
 }
 
