@@ -20,17 +20,9 @@ impl Persistence<'_> {
         }
         let Some(me) = saved.config.member_named(&saved.name) else { return };
 
-        // During a move the lower rank counts, as it does in a running node.
         let layout = Layout::of(Arc::new(saved.config.clone()));
-        let rank_in = |replicas: &[Slot]| replicas.iter().position(|slot| *slot == me.slot);
-        let rank = |partition| {
-            let sets = [Some(layout.replicas(partition)), layout.next_replicas(partition)];
-            let lowest = sets.into_iter().flatten().filter_map(rank_in).min().unwrap_or(0);
-            Rank { among_up: lowest as u8, ..Rank::default() }
-        };
-
         self.shared.store.restarts().set_saved_ranks(KeeperRanks {
-            ranks: Partition::all().map(rank).collect(),
+            ranks: Partition::all().map(|partition| saved_rank(&layout, partition, me.slot)).collect(),
             keepers: self.shared.keepers.by_namespace().into(),
             ..KeeperRanks::default()
         });
@@ -43,14 +35,33 @@ impl Persistence<'_> {
             reasons.push(format!("{} are larger than --max-item-size", restored.too_large));
         }
 
-        // An item can be missing for another reason, and an evicted stub can be outdated. So both counts must agree.
-        let stats = self.shared.store.stats();
-        let missing = restored.items.saturating_sub(stats.curr_items + stats.spares_dropped + restored.too_large);
-        let lost = missing.min(stats.evictions + stats.out_of_memory);
+        let lost = self.items_lost_to_memory_limit(restored);
         if lost > 0 {
             reasons.push(format!("--memory-limit is too small for {lost} more"));
         }
 
         (!reasons.is_empty()).then(|| reasons.join("; "))
     }
+
+    /// Returns the lower of two counts, each of which can be too high. A saved item can be missing for another reason,
+    /// such as its expiry. An evicted entry can have been outdated, and so was no loss.
+    fn items_lost_to_memory_limit(&self, restored: RestoreStats) -> u64 {
+        let stats = self.shared.store.stats();
+
+        let accounted_for = stats.curr_items + stats.spares_dropped + restored.too_large;
+        let missing = restored.items.saturating_sub(accounted_for);
+        let evicted_or_refused = stats.evictions + stats.out_of_memory;
+        missing.min(evicted_or_refused)
+    }
+}
+
+/// Returns this node's position among a partition's replicas. During a move the lower one counts, as in a running node.
+/// A node that is no replica ranks first, so that none of its items counts as spare.
+fn saved_rank(layout: &Layout, partition: Partition, me: Slot) -> Rank {
+    let position_in = |replicas: &[Slot]| replicas.iter().position(|slot| *slot == me);
+    let current = position_in(layout.replicas(partition));
+    let next = layout.next_replicas(partition).and_then(position_in);
+
+    let lowest = current.into_iter().chain(next).min().unwrap_or(0);
+    Rank { among_up: lowest as u8, ..Rank::default() }
 }
