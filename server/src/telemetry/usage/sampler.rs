@@ -30,14 +30,8 @@ const QUIET: Duration = Duration::from_secs(1);
 /// Samples that wait for other nodes at a time. More are dropped.
 const PENDING_MAX: usize = 128;
 
-/// Keeps the countdown below zero while tracing is on, because the tracer has to see every request.
-const TRACING_OFFSET: i64 = 1 << 62;
-
 pub(crate) struct RequestSampler {
-    /// The requests that pass before the next sample, minus `offset`, which is `TRACING_OFFSET` while tracing and else
-    /// 0.
-    countdown: Cell<i64>,
-    offset: i64,
+    countdown: Countdown,
     /// The requests that the next sample stands for, itself included.
     weight: Cell<u64>,
     mean_gap: Cell<u64>,
@@ -46,15 +40,60 @@ pub(crate) struct RequestSampler {
     budget_used_until: Cell<Mono>,
     rng: Rng,
     is_following: Cell<bool>,
-    pending: RefCell<Vec<(Ticket, UsageSample, Arc<UsageWindow>)>>,
+    pending: RefCell<Vec<PendingSample>>,
+}
+
+/// A sample whose request has no response yet.
+struct PendingSample {
+    ticket: Ticket,
+    sample: UsageSample,
+    usage: Arc<UsageWindow>,
+}
+
+/// Counts the requests that pass before the next sample.
+///
+/// A tracer has to see every request. While one runs, the stored number is lower by a large offset, so that one
+/// comparison tells whether a request is sampled or traced.
+struct Countdown {
+    stored: Cell<i64>,
+    offset: i64,
+}
+
+impl Countdown {
+    const TRACING_OFFSET: i64 = 1 << 62;
+
+    fn new(is_tracing: bool) -> Self {
+        let offset = if is_tracing { Self::TRACING_OFFSET } else { 0 };
+        Self { stored: Cell::new(-offset), offset }
+    }
+
+    fn is_tracing(&self) -> bool {
+        self.offset != 0
+    }
+
+    fn remaining(&self) -> usize {
+        usize::try_from(self.stored.get() + self.offset).unwrap_or(0)
+    }
+
+    fn restart(&self, requests: u64) {
+        self.stored.set(requests as i64 - self.offset);
+    }
+
+    #[inline(always)]
+    fn subtract(&self, requests: usize) {
+        self.stored.set(self.stored.get() - requests as i64);
+    }
+
+    #[inline(always)]
+    fn is_tracing_or_below(&self, requests: usize) -> bool {
+        self.stored.get() < requests as i64
+    }
 }
 
 impl RequestSampler {
     pub(crate) fn new(is_tracing: bool, seed: u64) -> Self {
-        let offset = if is_tracing { TRACING_OFFSET } else { 0 };
         Self {
-            countdown: Cell::new(-offset),
-            offset,
+            countdown: Countdown::new(is_tracing),
             weight: Cell::new(1),
             mean_gap: Cell::new(1),
             sampled_at: Cell::new(Mono(0)),
@@ -68,18 +107,18 @@ impl RequestSampler {
     /// Whether one of the next `count` requests may be sampled or traced.
     #[inline(always)]
     pub(crate) fn observes(&self, count: usize) -> bool {
-        self.countdown.get() < count as i64
+        self.countdown.is_tracing_or_below(count)
     }
 
     /// Counts requests that were answered or begun.
     #[inline(always)]
     pub(crate) fn pass(&self, count: usize) {
-        self.countdown.set(self.countdown.get() - count as i64);
+        self.countdown.subtract(count);
     }
 
     /// How many requests pass before the next sample.
     pub(crate) fn gap_left(&self) -> usize {
-        usize::try_from(self.countdown.get() + self.offset).unwrap_or(0)
+        self.countdown.remaining()
     }
 
     /// Counts one request. If it is to be sampled, returns how many requests it stands for.
@@ -88,26 +127,40 @@ impl RequestSampler {
             self.pass(1);
             return None;
         }
-        let (weight, gap) = (self.weight.get(), self.mean_gap.get());
-        let budget_used_until = self.budget_used_until.get().max(now).after(SAMPLE_INTERVAL);
-        self.budget_used_until.set(budget_used_until.min(now.after(BURST)));
+
+        let weight = self.weight.get();
+        let has_budget = self.spend_budget(now);
         let is_late = now.since(self.sampled_at.replace(now)) > 2 * SAMPLE_INTERVAL;
-        // Double the gap if samples have come too fast for a whole burst, and halve it if this one came late.
-        match budget_used_until.since(now) > BURST {
-            true => self.begin_gap((gap * 2).min(GAP_MAX)),
-            false if is_late => self.begin_gap(gap / 2),
-            false => self.begin_gap(gap),
+
+        let mean_gap = self.mean_gap.get();
+        if !has_budget {
+            self.begin_gap((mean_gap * 2).min(GAP_MAX));
+        } else if is_late {
+            self.begin_gap(mean_gap / 2);
+        } else {
+            self.begin_gap(mean_gap);
         }
         Some(weight)
+    }
+
+    /// Charges a sample to the budget. Returns false if samples have come too fast for a whole burst.
+    fn spend_budget(&self, now: Mono) -> bool {
+        let used_until = self.budget_used_until.get().max(now).after(SAMPLE_INTERVAL);
+        let limit = now.after(BURST);
+
+        self.budget_used_until.set(used_until.min(limit));
+        used_until <= limit
     }
 
     /// Narrows the gap if the load has fallen. The requests that have passed in it are not counted.
     pub(crate) fn on_timer(&self, now: Mono) {
         if self.mean_gap.get() > 1 && now.since(self.sampled_at.get()) >= QUIET {
             self.sampled_at.set(now);
+
+            // These requests came in about `QUIET`. Aim at one sample per `SAMPLE_INTERVAL` at that rate.
             let passed = self.weight.get().saturating_sub(self.gap_left() as u64 + 1);
-            // `passed` requests came in about `QUIET`. Aim at one sample per `SAMPLE_INTERVAL` at that rate.
-            self.begin_gap(passed / QUIET.div_duration_f32(SAMPLE_INTERVAL) as u64);
+            let samples_wanted = QUIET.div_duration_f32(SAMPLE_INTERVAL) as u64;
+            self.begin_gap(passed / samples_wanted);
         }
     }
 
@@ -115,10 +168,12 @@ impl RequestSampler {
     /// client that repeats a pattern of requests.
     fn begin_gap(&self, mean: u64) {
         let mean = mean.max(1);
-        let weight = mean - mean / 2 + self.rng.next_u64() % (mean / 2 * 2 + 1);
+        let spread = mean / 2;
+        let weight = mean - spread + self.rng.next_u64() % (2 * spread + 1);
+
         self.mean_gap.set(mean);
         self.weight.set(weight);
-        self.countdown.set(weight as i64 - 1 - self.offset);
+        self.countdown.restart(weight - 1);
     }
 
     /// Whether the effects of a loop iteration must be passed to [`Self::follow`] or to the tracer.
@@ -131,14 +186,14 @@ impl RequestSampler {
     pub(crate) fn await_response(&self, ticket: Ticket, sample: UsageSample, usage: &Arc<UsageWindow>) {
         let mut pending = self.pending.borrow_mut();
         if pending.len() < PENDING_MAX {
-            pending.push((ticket, sample, Arc::clone(usage)));
+            pending.push(PendingSample { ticket, sample, usage: Arc::clone(usage) });
             self.is_following.set(true);
         }
     }
 
     /// Drops the sample of a request that the engine did not accept.
     pub(crate) fn forget(&self, ticket: Ticket) {
-        self.pending.borrow_mut().retain(|(waiting, ..)| *waiting != ticket);
+        self.pending.borrow_mut().retain(|pending| pending.ticket != ticket);
     }
 
     /// Completes the samples whose responses are among these effects.
@@ -146,14 +201,14 @@ impl RequestSampler {
         let mut pending = self.pending.borrow_mut();
         for effect in effects {
             if let Effect::Respond(ticket, response) = effect
-                && let Some(index) = pending.iter().position(|(waiting, ..)| waiting == ticket)
+                && let Some(index) = pending.iter().position(|pending| pending.ticket == *ticket)
             {
-                let (_, mut sample, usage) = pending.swap_remove(index);
+                let PendingSample { mut sample, usage, .. } = pending.swap_remove(index);
                 sample.on_response(response);
                 usage.add(now, &sample);
             }
         }
-        self.is_following.set(self.offset != 0 || !pending.is_empty());
+        self.is_following.set(self.countdown.is_tracing() || !pending.is_empty());
     }
 }
 
