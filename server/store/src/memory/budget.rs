@@ -146,6 +146,11 @@ impl MemoryAccount {
         self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
     }
 
+    /// Lets the next large value that finds too little memory flag a shortage again.
+    pub(crate) fn clear_shortage(&self) {
+        self.has_shortage.store(false, Ordering::Relaxed);
+    }
+
     /// Replaces a shard's part of [`MemoryAccount::hot_spare_bytes`].
     pub(crate) fn report_hot_spares(&self, old_bytes: usize, new_bytes: usize) {
         self.hot_spare_bytes.fetch_add(new_bytes.wrapping_sub(old_bytes), Ordering::Relaxed);

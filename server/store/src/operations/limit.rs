@@ -131,12 +131,12 @@ impl Store {
             let debt = self.account.debt();
             if debt == 0 {
                 // Spare copies are left to pay for the next large value, so that one may overdraw the account too.
-                self.account.take_shortage();
+                self.account.clear_shortage();
                 return;
             }
 
             let mut shard = self.shards[at].lock();
-            let has_progressed = shard.shed_spares(ctx, debt);
+            let has_progressed = shard.drop_excess_spares(ctx, debt);
             shard.release_unused();
             self.unlock_after_scan(shard);
 

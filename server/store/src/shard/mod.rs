@@ -221,9 +221,9 @@ impl Shard {
         self.evictor.shrink_towards(&mut self.entries, ctx, budget, records_max)
     }
 
-    /// See [`Evictor::shed_spares`].
-    pub(super) fn shed_spares(&mut self, ctx: AccessContext, bytes: usize) -> bool {
-        self.evictor.shed_spares(&mut self.entries, ctx, bytes)
+    /// See [`Evictor::drop_excess_spares`].
+    pub(super) fn drop_excess_spares(&mut self, ctx: AccessContext, bytes: usize) -> bool {
+        self.evictor.drop_excess_spares(&mut self.entries, ctx, bytes)
     }
 
     /// See [`Evictor::gather_spares`].

@@ -148,7 +148,12 @@ impl Evictor {
 
     /// Does one step among the spare copies. Returns false if they are within their share.
     #[cold]
-    pub(super) fn shed_spare(&mut self, entries: &mut Entries, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+    pub(super) fn step_among_excess_spares(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+    ) -> bool {
         entries.excess_spares().is_some_and(|queue| self.step_tail(entries, ctx, work, queue) == TailStep::Done)
     }
 

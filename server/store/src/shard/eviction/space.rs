@@ -144,7 +144,7 @@ impl Evictor {
 
         let mut searches_left = SEARCHED_SEGMENTS_MAX;
         while !entries.memory.has_free_memory_for(&entries.table, in_log, large) {
-            if self.shed_spare(entries, ctx, &mut work) {
+            if self.step_among_excess_spares(entries, ctx, &mut work) {
                 entries.memory.unmap_excess(&mut entries.table);
                 continue;
             }
@@ -168,11 +168,19 @@ impl Evictor {
 
     /// Drops about `bytes` of the spare copies that exceed their share, and evicts nothing else. Returns whether any
     /// record was moved or dropped.
-    pub(in crate::shard) fn shed_spares(&mut self, entries: &mut Entries, ctx: AccessContext, bytes: usize) -> bool {
+    pub(in crate::shard) fn drop_excess_spares(
+        &mut self,
+        entries: &mut Entries,
+        ctx: AccessContext,
+        bytes: usize,
+    ) -> bool {
         let target = entries.spare_bytes().saturating_sub(bytes);
         let mut work = EvictionWork { quota: RESCUE_BYTES_MIN, is_in_advance: true, ..EvictionWork::default() };
 
-        while entries.spare_bytes() > target && !work.is_exhausted() && self.shed_spare(entries, ctx, &mut work) {}
+        while entries.spare_bytes() > target
+            && !work.is_exhausted()
+            && self.step_among_excess_spares(entries, ctx, &mut work)
+        {}
         work.changed
     }
 
