@@ -536,8 +536,8 @@ mutant batch_ignores_differences comparing/only_the_gets server/engine/src/worke
   'self.gather(ctx, id, differing, None);' \
   'drop::<Vec<u16>>(differing);'
 mutant replica_confirms_any_version sim server/engine/src/replica/compare.rs \
-  'is_access) == *version;' \
-  'is_access).is_some() == version.is_some();'
+  'access) == *version;' \
+  'access).is_some() == version.is_some();'
 mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies server/engine/src/worker/write/apply.rs \
   'let newest_at = self.ctx.shared.clock.latest();' \
   'self.ctx.shared.roles.end_change(&self.request.key); let newest_at = self.ctx.shared.clock.latest();'
@@ -703,8 +703,8 @@ mutant losses_ignored uses/jobs_that server/store/src/policy/losses.rs \
   'level > threshold' \
   'level < 0'
 mutant served_miss_is_a_loss uses/a_miss_is_no_loss server/engine/src/worker/read/gather.rs \
-  'if op.has_missed() && self.is_access {' \
-  'if !self.is_access {'
+  'if op.has_missed() && self.access.bumps() {' \
+  'if !self.access.bumps() {'
 
 # Planned operations that lose values.
 mutant keeper_asks_one_source sim/no_planned_operation server/engine/src/control/copies/mod.rs \

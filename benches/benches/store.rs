@@ -6,7 +6,7 @@ use criterion::{BatchSize, Criterion};
 use memring_benches::{KEYS, NOW, VALUES, ballot, entry, keys, quick, value};
 use memring_protocol::entry::{Body, Entry, Expiry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition};
-use memring_store::{ApplyOutcome, EntryChange, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
+use memring_store::{Access, ApplyOutcome, EntryChange, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
 
 /// Holds [`KEYS`] of the largest values several times over.
 const ROOMY_BYTES: usize = 64 << 20;
@@ -85,7 +85,7 @@ fn batches(criterion: &mut Criterion) {
                 }
                 reply.clear();
                 for key in batch {
-                    store.with_item(NOW, key, true, |item| item.copy_value(&mut reply));
+                    store.with_item(NOW, key, Access::Bump, |item| item.copy_value(&mut reply));
                 }
                 assert_eq!(reply.len(), PREFETCH_KEYS_MAX * 100);
             });

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
-use memring_store::{EntryChange, Store, StoreConfig, UpdateOutcome};
+use memring_store::{Access, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 use crate::NOW;
 
@@ -116,7 +116,7 @@ fn evict(times: usize) {
 
 /// A client's read, its value into the buffer.
 fn read(store: &Store, key: KeyRef<'_>, reply: &mut Vec<u8>) {
-    store.with_item(NOW, key, true, |item| item.copy_value(reply));
+    store.with_item(NOW, key, Access::Bump, |item| item.copy_value(reply));
 }
 
 /// A client's write as its leader makes it: write `number` of all.

@@ -27,6 +27,29 @@ pub enum ApplyOutcome {
     OutOfMemory,
 }
 
+/// Whether a lookup counts as a read of the item, for eviction and for the statistics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Access {
+    /// It does not, as for an export, a repair or the flag `u` of a meta command.
+    Peek,
+    /// It does, as for a client's get.
+    Bump,
+}
+
+impl Access {
+    /// Returns [`Access::Bump`] if `is_read`.
+    #[inline]
+    pub fn bump_if(is_read: bool) -> Self {
+        if is_read { Self::Bump } else { Self::Peek }
+    }
+
+    /// Whether this is [`Access::Bump`].
+    #[inline]
+    pub fn bumps(self) -> bool {
+        self == Self::Bump
+    }
+}
+
 /// The change that a read-modify-write makes to a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EntryChange<'a> {

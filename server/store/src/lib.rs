@@ -95,7 +95,9 @@ use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, MissKind, StoredEntry, UpdateOutcome};
+pub use self::change::{
+    Access, ApplyOutcome, EntryChange, HeldVersion, ItemLookup, MissKind, StoredEntry, UpdateOutcome,
+};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, NamespaceConfig, StoreConfig};
 use self::disk::Disks;
 use self::flush::FlushRegister;
@@ -278,12 +280,12 @@ impl Store {
 
     /// Returns a live item for a client's read. Bumps it, and counts a hit or a miss.
     pub fn get(&self, now: UnixMillis, key: &Key) -> Option<Item> {
-        self.fetch(now, key, true).map(|(item, _)| item)
+        self.fetch(now, key, Access::Bump).map(|(item, _)| item)
     }
 
-    /// Like [`Store::get`], and also returns the item's previous access state. Bumps it only if `bump` is set.
-    pub fn fetch(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Item, AccessInfo)> {
-        self.with_item(now, key, bump, |item| (item.to_item(), item.seen()))
+    /// Like [`Store::get`], and also returns the item's previous access state.
+    pub fn fetch(&self, now: UnixMillis, key: &Key, access: Access) -> Option<(Item, AccessInfo)> {
+        self.with_item(now, key, access, |item| (item.to_item(), item.seen()))
     }
 
     /// Like [`Store::fetch`], but passes the item to `view_item` under its shard's lock. The closure must be short and
@@ -292,10 +294,10 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        bump: bool,
+        access: Access,
         view_item: impl FnOnce(&ItemView<'_>) -> R,
     ) -> Option<R> {
-        match self.lookup(now, key, bump, |item| Some(view_item(item))) {
+        match self.lookup(now, key, access, |item| Some(view_item(item))) {
             ItemLookup::Found(found) => Some(found),
             ItemLookup::Absent | ItemLookup::Declined => None,
         }
@@ -308,18 +310,18 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        bump: bool,
+        access: Access,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> ItemLookup<R> {
         let ctx = self.context(now);
         let key = key.into();
-        self.lock(key.partition()).lookup(ctx, &key, bump, view_item)
+        self.lock(key.partition()).lookup(ctx, &key, access, view_item)
     }
 
     /// Returns an item or tombstone and its previous access state, for a peer's read. Expired and flushed entries are
-    /// `None`. Counts no hit or miss, and bumps the item only if `bump` is set.
-    pub fn read(&self, now: UnixMillis, key: &Key, bump: bool) -> Option<(Entry, AccessInfo)> {
-        if let StoredEntry::Found(entry, seen) = self.read_in_memory(now, key, bump) {
+    /// `None`. Counts no hit or miss.
+    pub fn read(&self, now: UnixMillis, key: &Key, access: Access) -> Option<(Entry, AccessInfo)> {
+        if let StoredEntry::Found(entry, seen) = self.read_in_memory(now, key, access) {
             Some((entry, seen))
         } else {
             None
@@ -327,15 +329,15 @@ impl Store {
     }
 
     /// Like [`Store::read`], but also reports an item whose value is on disk or on other replicas.
-    pub fn read_in_memory<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> StoredEntry {
+    pub fn read_in_memory<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, access: Access) -> StoredEntry {
         let ctx = self.context(now);
         let key = key.into();
-        self.lock(key.partition()).read_in_memory(ctx, &key, bump)
+        self.lock(key.partition()).read_in_memory(ctx, &key, access)
     }
 
     /// Like [`Store::read`], without a bump.
     pub fn peek(&self, now: UnixMillis, key: &Key) -> Option<Entry> {
-        self.read(now, key, false).map(|(entry, _)| entry)
+        self.read(now, key, Access::Peek).map(|(entry, _)| entry)
     }
 
     /// Returns the length of the value in a key's record, which may be dead, or 0 without one.
@@ -346,16 +348,16 @@ impl Store {
     }
 
     /// The version of a key's live record of any kind, without a copy of the value.
-    pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<Version> {
-        self.held_version(now, key, bump).map(|held| held.version)
+    pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, access: Access) -> Option<Version> {
+        self.held_version(now, key, access).map(|held| held.version)
     }
 
     /// Like [`Store::version`], and also returns whether the record is a witness record.
     #[inline]
-    pub fn held_version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<HeldVersion> {
+    pub fn held_version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, access: Access) -> Option<HeldVersion> {
         let ctx = self.context(now);
         let key = key.into();
-        self.lock(key.partition()).held_version(ctx, &key, bump)
+        self.lock(key.partition()).held_version(ctx, &key, access)
     }
 
     /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.
@@ -365,12 +367,12 @@ impl Store {
         &self,
         now: UnixMillis,
         key: impl Into<KeyRef<'k>>,
-        bump: bool,
+        access: Access,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
         let ctx = self.context(now);
         let key = key.into();
-        self.lock(key.partition()).lookup_with_version(ctx, &key, bump, view_item)
+        self.lock(key.partition()).lookup_with_version(ctx, &key, access, view_item)
     }
 
     /// Stores an entry that another node ordered, if it is newer than the stored one and its term is still current.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
-use memring_store::{ApplyOutcome, CurrentEntry, EntryChange, Eviction, Store, StoreConfig, UpdateOutcome};
+use memring_store::{Access, ApplyOutcome, CurrentEntry, EntryChange, Eviction, Store, StoreConfig, UpdateOutcome};
 use proptest::collection::vec;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any};
 use proptest::{prop_assert, prop_assert_eq, prop_oneof, proptest};
@@ -126,9 +126,9 @@ proptest! {
             scan(&store, "between");
         }
         for ((hot, cold), overwrite) in keys.iter().zip(&overwrites) {
-            prop_assert!(store.version(at(6), hot, false).is_some(), "gone before it was written over");
+            prop_assert!(store.version(at(6), hot, Access::Peek).is_some(), "gone before it was written over");
             write_over(&store, hot, overwrite);
-            if store.version(at(6), cold, false).is_some() {
+            if store.version(at(6), cold, Access::Peek).is_some() {
                 write_over(&store, cold, overwrite);
             }
         }
@@ -138,7 +138,7 @@ proptest! {
             prop_assert_eq!(value, Some(overwrite.after), "read often, and gone");
             // An item that is far smaller than another enters the light queue, which a scan of larger ones spares.
             if overwrites.iter().all(|other| other.before < 8 * (overwrite.before + 32)) {
-                prop_assert_eq!(store.version(at(8), cold, false), None, "read by nobody, and still there");
+                prop_assert_eq!(store.version(at(8), cold, Access::Peek), None, "read by nobody, and still there");
             }
         }
         prop_assert!(store.stats().used_bytes <= store.stats().limit_maxbytes);

@@ -5,7 +5,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::KeyVersion;
 use memring_protocol::ring::Epoch;
-use memring_store::PREFETCH_KEYS_MAX;
+use memring_store::{Access, PREFETCH_KEYS_MAX};
 use smallvec::SmallVec;
 
 use super::admit;
@@ -19,7 +19,7 @@ pub(crate) fn compare_versions<'k>(
     topology: &Topology,
     now: UnixMillis,
     epoch: Epoch,
-    is_access: bool,
+    access: Access,
     mut versions: impl Iterator<Item = KeyVersion<'k>>,
 ) -> Reply {
     let mut differences = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn compare_versions<'k>(
         for (key, version) in &batch {
             let is_same = admit(topology, epoch, key.partition()).is_ok()
                 && shared.counts_in_quorum(topology, key.partition())
-                && shared.store.version(now, *key, is_access) == *version;
+                && shared.store.version(now, *key, access) == *version;
             if !is_same {
                 differences.push(index);
             }

@@ -38,7 +38,7 @@ use memring_protocol::message::{
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
-use memring_store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, ValueOrigin};
+use memring_store::{Access, ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, ValueOrigin};
 
 use self::compare::compare_versions;
 pub(crate) use self::fetch::answer_fetch;
@@ -84,7 +84,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
     match request {
         Request::Compare(compare) => {
             let CompareRequest { epoch, is_access, versions, .. } = &compare;
-            Some(compare_versions(shared, topology, now, *epoch, *is_access, versions.iter()))
+            Some(compare_versions(shared, topology, now, *epoch, Access::bump_if(*is_access), versions.iter()))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {

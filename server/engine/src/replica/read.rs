@@ -15,7 +15,7 @@ use memring_protocol::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX};
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::EvictionMark;
-use memring_store::{ItemLookup, ItemView, PREFETCH_KEYS_MAX, Store, StoredEntry};
+use memring_store::{Access, ItemLookup, ItemView, PREFETCH_KEYS_MAX, Store, StoredEntry};
 use smallvec::SmallVec;
 
 use super::admit;
@@ -33,15 +33,19 @@ pub(crate) struct ReadOptions {
     /// The ring config in which the sender chose the replicas.
     pub(crate) epoch: Epoch,
     pub(crate) mode: ReadMode,
-    /// Whether the read counts as an access to the item, for eviction.
-    pub(crate) is_access: bool,
+    pub(crate) access: Access,
     /// See [`ReadRequest::is_last_resort`].
     pub(crate) is_last_resort: bool,
 }
 
 impl ReadOptions {
     pub(crate) fn of(read: &ReadRequest) -> Self {
-        Self { epoch: read.epoch, mode: read.mode, is_access: read.is_access, is_last_resort: read.is_last_resort }
+        Self {
+            epoch: read.epoch,
+            mode: read.mode,
+            access: Access::bump_if(read.is_access),
+            is_last_resort: read.is_last_resort,
+        }
     }
 }
 
@@ -77,7 +81,12 @@ pub(crate) fn write_read_reply(
     read: &ReadRequestRef<'_>,
     out: &mut BytesMut,
 ) -> Encoded {
-    let options = ReadOptions { epoch: read.epoch, mode: read.mode, is_access: read.is_access, is_last_resort: false };
+    let options = ReadOptions {
+        epoch: read.epoch,
+        mode: read.mode,
+        access: Access::bump_if(read.is_access),
+        is_last_resort: false,
+    };
     let mut budget = READ_REPLY_BYTES;
     let mut keys = read.keys();
 
@@ -118,7 +127,7 @@ fn write_result(
 
     let result =
         if options.mode == ReadMode::Value && check_readable(shared, topology, options, key.partition()).is_ok() {
-            match shared.store.lookup_with_version(now, key, options.is_access, |item| write_small_item(item, reply)) {
+            match shared.store.lookup_with_version(now, key, options.access, |item| write_small_item(item, reply)) {
                 (_, ItemLookup::Found(written)) => return written,
                 (None, ItemLookup::Absent) => ReadResult::Absent,
                 (Some(version), ItemLookup::Absent) => {
@@ -193,7 +202,7 @@ pub(crate) fn read_key(
     }
 
     match options.mode {
-        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.is_access) {
+        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.access) {
             StoredEntry::Found(entry, seen) => ReadResult::Found(entry, seen),
             StoredEntry::Witness(version) => ReadResult::Witness(version),
             StoredEntry::Absent if options.mode == ReadMode::Value => ReadResult::Absent,
@@ -205,7 +214,7 @@ pub(crate) fn read_key(
             },
             StoredEntry::OnDisk => ON_DISK,
         },
-        ReadMode::Digest => match shared.store.held_version(now, key, options.is_access) {
+        ReadMode::Digest => match shared.store.held_version(now, key, options.access) {
             Some(held) if held.is_witness => ReadResult::Witness(held.version),
             Some(held) => ReadResult::Digest(held.version),
             None => ReadResult::Absent,

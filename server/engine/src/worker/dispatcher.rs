@@ -114,8 +114,10 @@ impl Dispatcher {
     /// item.
     fn is_background_load(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
-            Waiter::Read(read_id) => !self.commands.reads.is_access(*read_id),
-            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.is_access),
+            Waiter::Read(read_id) => !self.commands.reads.bumps(*read_id),
+            Waiter::Peer { read, .. } => {
+                ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.access.bumps())
+            }
             Waiter::Replay(_) => true,
             Waiter::LeaderWrite(_) | Waiter::CompleteEntry(..) => false,
         }

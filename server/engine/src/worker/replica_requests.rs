@@ -13,6 +13,7 @@ use memring_protocol::message::{Acknowledgement, ControlReply, ReadMode, ReadRes
 use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::Ballot;
+use memring_store::Access;
 
 use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
@@ -187,7 +188,14 @@ impl Worker {
     ) {
         let topology = topology_at(now, &self.shared, &mut self.topology);
         let CompareRequestRef { epoch, is_access, .. } = *compare;
-        let reply = compare_versions(&self.shared, topology, now.cluster, epoch, is_access, compare.versions());
+        let reply = compare_versions(
+            &self.shared,
+            topology,
+            now.cluster,
+            epoch,
+            Access::bump_if(is_access),
+            compare.versions(),
+        );
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 
         if trace::is_on() {

@@ -6,7 +6,7 @@ use memring_protocol::version::Version;
 
 use super::Shard;
 use super::keyless::{KeylessEntry, KeylessRole};
-use crate::change::{HeldVersion, ItemLookup, MissKind, StoredEntry};
+use crate::change::{Access, HeldVersion, ItemLookup, MissKind, StoredEntry};
 use crate::policy::{FREQUENCY_MAX, UseKind};
 use crate::records::{AccessContext, Addr, ItemView, Position, Queue};
 
@@ -17,7 +17,7 @@ impl Shard {
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
-        bump: bool,
+        access: Access,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> ItemLookup<R> {
         let addr = self.entries.table.find(key);
@@ -29,7 +29,7 @@ impl Shard {
             let size = view.size();
 
             self.entries.counters.count_hit();
-            if bump {
+            if access.bumps() {
                 self.bump_item(ctx, addr, size);
             }
             return ItemLookup::Found(found);
@@ -43,7 +43,7 @@ impl Shard {
         }
 
         self.miss(ctx, addr);
-        if addr.is_none() && bump {
+        if addr.is_none() && access.bumps() {
             self.learn_from_miss(key, MissKind::Read);
         }
 
@@ -57,14 +57,14 @@ impl Shard {
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
-        bump: bool,
+        access: Access,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
-        let Some(addr) = self.entries.find_live(ctx, key, bump) else {
+        let Some(addr) = self.entries.find_live(ctx, key, access) else {
             return match self.entries.keyless_entry(ctx, key) {
                 // The read that follows counts the access.
                 Some(KeylessEntry { version, role: KeylessRole::Witness }) => (Some(version), ItemLookup::Declined),
-                _ => (self.read_keyless(ctx, key, bump).map(|held| held.version), ItemLookup::Absent),
+                _ => (self.read_keyless(ctx, key, access).map(|held| held.version), ItemLookup::Absent),
             };
         };
         let version = Some(self.entries.version(addr));
@@ -78,7 +78,7 @@ impl Shard {
         let Some(found) = view_item(&view) else { return (version, ItemLookup::Declined) };
         let size = view.size();
 
-        if bump {
+        if access.bumps() {
             self.bump_item(ctx, addr, size);
         }
         (version, ItemLookup::Found(found))
@@ -86,9 +86,9 @@ impl Shard {
 
     /// Returns a copy of a key's live entry, or where its value is instead.
     #[inline(always)]
-    pub(crate) fn read_in_memory(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> StoredEntry {
-        let Some(addr) = self.entries.find_live(ctx, key, bump) else {
-            return match self.read_keyless(ctx, key, bump) {
+    pub(crate) fn read_in_memory(&mut self, ctx: AccessContext, key: &KeyRef<'_>, access: Access) -> StoredEntry {
+        let Some(addr) = self.entries.find_live(ctx, key, access) else {
+            return match self.read_keyless(ctx, key, access) {
                 None => StoredEntry::Absent,
                 Some(HeldVersion { version, is_witness: true }) => StoredEntry::Witness(version),
                 Some(HeldVersion { version, .. }) => {
@@ -102,16 +102,16 @@ impl Shard {
         }
 
         let found = StoredEntry::Found(self.entries.table.entry(addr), record.seen(ctx.now));
-        if bump {
+        if access.bumps() {
             self.bump(ctx, addr);
         }
         found
     }
 
     #[inline(always)]
-    pub(crate) fn held_version(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
-        let Some(addr) = self.entries.find_live(ctx, key, bump) else { return self.read_keyless(ctx, key, bump) };
-        if bump {
+    pub(crate) fn held_version(&mut self, ctx: AccessContext, key: &KeyRef<'_>, access: Access) -> Option<HeldVersion> {
+        let Some(addr) = self.entries.find_live(ctx, key, access) else { return self.read_keyless(ctx, key, access) };
+        if access.bumps() {
             self.bump(ctx, addr);
         }
         Some(HeldVersion { version: self.entries.version(addr), is_witness: false })
@@ -192,16 +192,16 @@ impl Shard {
 
     /// Reads a key that has no live record. A version that is no witness record's acts as a tombstone.
     #[inline(never)]
-    fn read_keyless(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
+    fn read_keyless(&mut self, ctx: AccessContext, key: &KeyRef<'_>, access: Access) -> Option<HeldVersion> {
         let Some(KeylessEntry { version, role }) = self.entries.keyless_entry(ctx, key) else {
-            if bump {
+            if access.bumps() {
                 self.learn_from_miss(key, MissKind::Read);
             }
             return None;
         };
 
         let is_witness = role == KeylessRole::Witness;
-        if bump && is_witness {
+        if access.bumps() && is_witness {
             self.entries.on_witness_read(key.digest().token(), None);
         }
         (role != KeylessRole::Absent).then_some(HeldVersion { version, is_witness })

@@ -9,6 +9,7 @@ use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use memring_protocol::version::{Ballot, EvictionMark};
 
 use super::entries::Entries;
+use crate::change::Access;
 use crate::records::{AccessContext, Addr, FIXED_BYTES, Queue, Record, Tail, Valueless, Witness};
 use crate::scan::{STEP_ENTRIES, TokenRange};
 
@@ -28,13 +29,13 @@ const SKIPPED_BYTES_MAX: usize = 64 << 10;
 impl Entries {
     /// Finds a key's record. A dead one is reclaimed. If that leaves a tombstone, the tombstone is returned. With
     /// `is_client_read`, the statistics count a dead record.
-    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<Addr> {
+    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, access: Access) -> Option<Addr> {
         let addr = self.find(key)?;
         if !ctx.is_dead(self.record(addr)) {
             return Some(addr);
         }
 
-        if is_client_read {
+        if access.bumps() {
             self.counters.count_dead(&self.table, ctx, addr);
         }
         self.reclaim(ctx, addr)

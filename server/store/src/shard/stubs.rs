@@ -12,7 +12,7 @@ use super::Shard;
 use super::demotion::is_worth_writing;
 use super::stub_reader::LiveStub;
 use super::write::WriteKind;
-use crate::change::ApplyOutcome;
+use crate::change::{Access, ApplyOutcome};
 use crate::disk::{DiskAddr, DiskRead, Extent, Stub, ValueLocation, WriteReason, WriteStream};
 use crate::records::{AccessContext, Addr, Witness, item_of, second_of, set_disk, set_frequency};
 
@@ -199,7 +199,7 @@ impl Shard {
         if let Err(promised) = self.entries.table.promise(key.partition(), to.ballot) {
             return Some(ApplyOutcome::Fenced(promised));
         }
-        let Some(addr) = self.entries.find_live(ctx, key, false) else {
+        let Some(addr) = self.entries.find_live(ctx, key, Access::Peek) else {
             let witness = self.live_witness(ctx, key).filter(|held| held.version == from || held.version >= to)?;
             return Some(self.put_witness(ctx, key, Witness { version: to, expiry, ..witness }));
         };

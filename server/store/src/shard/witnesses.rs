@@ -15,7 +15,7 @@ use super::eviction::Placement;
 use super::memory::SpaceRequest;
 use super::witness_removal::witnesses_in;
 use super::write::WriteKind;
-use crate::change::ApplyOutcome;
+use crate::change::{Access, ApplyOutcome};
 use crate::records::{AccessContext, AccessHistory, Draft, RecordLayout, ValueSize, Witness, WitnessState, item_size};
 use crate::scan::TokenRange;
 
@@ -254,7 +254,7 @@ impl Shard {
 
     /// Replaces a key's item by a witness record, whichever replica this node is.
     pub(crate) fn drop_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
-        if let Some(addr) = self.entries.find_live(ctx, key, false)
+        if let Some(addr) = self.entries.find_live(ctx, key, Access::Peek)
             && self.entries.record(addr).has_value()
         {
             self.entries.drop_spare(addr);

@@ -9,7 +9,9 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::{at, ballot, check_sound, config_of, item, item_of, key, store_of, tombstone, value_of, version_at};
-use crate::{ApplyOutcome, EntryChange, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
+use crate::{
+    Access, ApplyOutcome, EntryChange, MEMORY_LIMIT_MIN_BYTES, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome,
+};
 
 #[test]
 fn an_item_comes_back_with_all_that_was_stored() {
@@ -20,7 +22,7 @@ fn an_item_comes_back_with_all_that_was_stored() {
     assert_eq!(store.apply(at(0), &key("a"), None, &entry), ApplyOutcome::Stored);
     assert_eq!(store.get(at(1), &key("a")), Some(stored));
     assert_eq!(store.peek(at(1), &key("a")), Some(entry.clone()));
-    assert_eq!(store.version(at(1), &key("a"), false), Some(entry.version));
+    assert_eq!(store.version(at(1), &key("a"), Access::Peek), Some(entry.version));
     assert_eq!(store.get(at(1), &key("b")), None);
     check_sound(&store, at(1));
 }

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, value_of, version_at};
-use crate::{ApplyOutcome, Store, StoreConfig};
+use crate::{Access, ApplyOutcome, Store, StoreConfig};
 
 const MEMORY: usize = 4 << 20;
 
@@ -26,7 +26,7 @@ fn delete(store: &Store, now: UnixMillis, name: &str, number: usize) {
 }
 
 fn holds(store: &Store, now: UnixMillis, name: &str, number: usize) -> bool {
-    store.version(now, &key(&format!("{name}-{number}")), false).is_some()
+    store.version(now, &key(&format!("{name}-{number}")), Access::Peek).is_some()
 }
 
 #[test]

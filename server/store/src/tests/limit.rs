@@ -1,7 +1,7 @@
 //! The limit that changes while the store is in use, and counts by size class.
 
 use super::*;
-use crate::{class_bytes, class_of, item_size};
+use crate::{Access, class_bytes, class_of, item_size};
 
 /// So many items of a kilobyte, written a second apart.
 fn fill(store: &Store, from: usize, count: usize) {
@@ -71,7 +71,7 @@ fn every_item_is_counted_in_the_class_of_its_size() {
     for (name, bytes) in [("a", 1), ("b", 100), ("c", 1000), ("d", 1000), ("e", 9000)] {
         store.apply(now, &key(name), None, &item(now, &vec![b'v'; bytes]));
     }
-    assert!(store.fetch(at(3), &key("c"), true).is_some());
+    assert!(store.fetch(at(3), &key("c"), Access::Bump).is_some());
     let class = |bytes| class_of(item_size(1, bytes));
     let stats = store.class_stats(at(9));
     for (bytes, number) in [(1, 1), (100, 1), (1000, 2), (9000, 1)] {

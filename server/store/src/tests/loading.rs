@@ -5,7 +5,7 @@ use memring_protocol::key::{Key, Partition};
 
 use super::{at, ballot, check_sound, item_of, key, version_at};
 use crate::buffer_pool::PAGE_BYTES;
-use crate::{AccessState, ApplyOutcome, ExportCursor, KeeperRanks, Rank, Store, StoreConfig, item_size};
+use crate::{Access, AccessState, ApplyOutcome, ExportCursor, KeeperRanks, Rank, Store, StoreConfig, item_size};
 
 /// Two shards.
 const MEMORY: usize = 32 << 20;
@@ -216,7 +216,7 @@ fn with_less_memory_spare_copies_become_witness_records_before_an_item_is_lost()
             }
 
             let values = |items: &[&Saved]| items.iter().filter(|item| store.peek(at(0), &item.key).is_some()).count();
-            let has_version = |item: &&Saved| store.version(at(0), &item.key, false) == Some(item.entry.version);
+            let has_version = |item: &&Saved| store.version(at(0), &item.key, Access::Peek) == Some(item.entry.version);
             let context = format!("{percent} %, values of {value_len} bytes, eviction {evict}");
             if percent == 30 {
                 assert_eq!(values(&spares), 0, "{context}");

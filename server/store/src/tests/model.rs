@@ -15,7 +15,7 @@ use proptest::test_runner::TestCaseError;
 use proptest::{prop_assert_eq, prop_oneof, proptest};
 
 use super::{at, ballot, check_sound, config_of, key};
-use crate::{ApplyOutcome, EntryChange, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
+use crate::{Access, ApplyOutcome, EntryChange, Store, StoreConfig, TOMBSTONE_TTL_MS, UpdateOutcome};
 
 /// Key and value of an item in these scenarios.
 const ITEM_BYTES_MAX: usize = 64;
@@ -280,7 +280,7 @@ fn step_at(store: &Store, model: &mut Model, now: UnixMillis, call: &Call) -> Re
         Call::Peek(key) => prop_assert_eq!(store.peek(now, key_of(key)), model.peek(now, key_of(key))),
         Call::Version(key) => {
             let expected = model.peek(now, key_of(key)).map(|entry| entry.version);
-            prop_assert_eq!(store.version(now, key_of(key), false), expected);
+            prop_assert_eq!(store.version(now, key_of(key), Access::Peek), expected);
         }
         Call::Apply { key, fence, round, age_ms, what } => {
             let version = Version { ballot: ballot(*round), stamp: Stamp::at(now.0 - age_ms, slot(1)) };

@@ -14,7 +14,7 @@ use shuttle::sync::Arc;
 use shuttle::{Config, Runner, thread};
 
 use super::{at, config_of, item, item_of, key, version_at};
-use crate::{ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
+use crate::{Access, ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 /// Schedules of each kind for a scenario. A scenario that fails prints its schedule; the seed is always the same.
 const SCHEDULES: usize = 1000;
@@ -75,7 +75,7 @@ fn a_reader_of_two_writers_never_goes_back_while_a_sweep_passes() {
                 for number in [first, first + 2] {
                     let applied = store.apply(at(6), &key("a"), None, &numbered(at(6), number));
                     assert!(matches!(applied, ApplyOutcome::Stored | ApplyOutcome::Superseded), "{applied:?}");
-                    let version = store.version(at(6), &key("a"), true);
+                    let version = store.version(at(6), &key("a"), Access::Bump);
                     assert!(version >= Some(numbered(at(6), number).version), "its own write is not there");
                 }
                 u64::from(store.get(at(6), &key("b")).is_some())

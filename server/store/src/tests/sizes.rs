@@ -13,7 +13,7 @@ use super::{adaptive_config_of, at, check_sound, item, key, store_with_prefixes,
 use crate::hash::entry_digest;
 use crate::records::Queue;
 use crate::replication::{KeeperRanks, Rank};
-use crate::{ExportCursor, MemoryShare, Store, StoreConfig};
+use crate::{Access, ExportCursor, MemoryShare, Store, StoreConfig};
 
 const MEMORY: usize = 8 << 20;
 const TINY: usize = 400;
@@ -241,7 +241,7 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
     for store in &stores {
         let has_record = |name: &str, number: usize| {
             let key = key(&format!("{name}-{number}"));
-            store.version(at(0), &key, false).is_some()
+            store.version(at(0), &key, Access::Peek).is_some()
         };
         assert!(store.stats().witnesses as usize > GROUPS * TINY_PER_GROUP, "{:?}", store.stats());
         // A keeper takes items for light once it has kept a large one.

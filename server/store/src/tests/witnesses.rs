@@ -8,7 +8,7 @@ use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::Stamp;
 
 use super::{at, config_of, item, item_of, key, version_at};
-use crate::{ApplyOutcome, Eviction, KeeperRanks, Rank, RestoreOutcome, Store, StoreConfig, ValueOrigin};
+use crate::{Access, ApplyOutcome, Eviction, KeeperRanks, Rank, RestoreOutcome, Store, StoreConfig, ValueOrigin};
 
 const MEMORY: usize = 4 << 20;
 
@@ -48,7 +48,7 @@ fn records_stay_within_the_limit_and_the_oldest_go_under_a_mark() {
         assert!(store.stats().used_bytes <= MEMORY as u64);
     }
 
-    let is_held = |number: u64| store.version(at(WRITES), &key(&number.to_string()), false).is_some();
+    let is_held = |number: u64| store.version(at(WRITES), &key(&number.to_string()), Access::Peek).is_some();
     let is_covered = |number: u64| {
         store.replication().eviction_mark(key(&number.to_string()).partition()).covers(version_at(at(number)))
     };
@@ -85,7 +85,7 @@ fn an_entry_that_arrives_after_the_flush_of_its_prefix_leaves_its_version() {
     store.merge_prefixes(&PrefixTable::single(b"user:", version_at(at(1)).stamp));
 
     assert_eq!(store.apply(at(2), &key, None, &item(at(0), b"v")), ApplyOutcome::Superseded);
-    assert_eq!(store.version(at(2), &key, false), None);
+    assert_eq!(store.version(at(2), &key, Access::Peek), None);
     assert_eq!(store.stats().witnesses, 1);
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use memring_protocol::entry::{Body, UnixMillis};
-use memring_store::{Evictions, ItemMetadata, MissReason, StoreStats};
+use memring_store::{Access, Evictions, ItemMetadata, MissReason, StoreStats};
 
 use super::World;
 use super::model::Record;
@@ -95,7 +95,7 @@ impl World {
     /// Tombstones were dropped before their time: which ones, nobody says.
     fn find_dropped(&mut self, own: Option<u16>, dropped: i64) {
         let (now, store) = (self.now, &self.store);
-        let is_gone = |key: u16| store.version(now, name(key), false).is_none();
+        let is_gone = |key: u16| store.version(now, name(key), Access::Peek).is_none();
         let others = self.model.all_live(now).filter(|(key, record)| !record.is_item() && Some(*key) != own);
         let gone: Vec<u16> = others.map(|(key, _)| key).filter(|key| is_gone(*key)).collect();
         for key in &gone {

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::flush::FlushState;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp};
-use memring_store::{EntryChange, MissReason, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
+use memring_store::{Access, EntryChange, MissReason, Store, StoreConfig, StoreStats, TOMBSTONE_TTL_MS};
 
 use self::flow::Flow;
 use self::model::Model;
@@ -177,7 +177,7 @@ impl World {
     fn get(&mut self, key: u16, noticed: bool) -> Option<Bytes> {
         let (now, live) = (self.now, self.model.live_item(self.now, key));
         let expected = live.and_then(|record| Some((record.entry.live_item(now)?.clone(), record.seen(now))));
-        let got = self.read_call(|store| store.fetch(now, name(key), noticed));
+        let got = self.read_call(|store| store.fetch(now, name(key), Access::bump_if(noticed)));
         assert_eq!(got, expected, "get of key {key}");
         if got.is_some() {
             self.hits += 1
@@ -191,7 +191,7 @@ impl World {
     fn read(&mut self, key: u16, noticed: bool) {
         let now = self.now;
         let expected = self.model.live(now, key).map(|record| (record.entry.clone(), record.seen(now)));
-        let got = self.read_call(|store| store.read(now, name(key), noticed));
+        let got = self.read_call(|store| store.read(now, name(key), Access::bump_if(noticed)));
         let unseen = |(entry, seen): (memring_protocol::entry::Entry, _)| match entry.body {
             // How a tombstone was read is nobody's business.
             Body::Tombstone => (entry, None),
@@ -204,7 +204,11 @@ impl World {
     fn version(&mut self, key: u16, noticed: bool) {
         let now = self.now;
         let expected = self.model.live(now, key).map(|record| record.entry.version);
-        assert_eq!(self.read_call(|store| store.version(now, name(key), noticed)), expected, "version of key {key}");
+        assert_eq!(
+            self.read_call(|store| store.version(now, name(key), Access::bump_if(noticed))),
+            expected,
+            "version of key {key}"
+        );
         self.meet(key, noticed);
     }
 
@@ -278,7 +282,7 @@ impl World {
             self.model.forget_dead(now, |_, _| true);
             self.model.records.retain(|_, record| !is_old(record));
         } else {
-            let is_held = |key: u16| self.store.version(now, name(key), false).is_some();
+            let is_held = |key: u16| self.store.version(now, name(key), Access::Peek).is_some();
             self.model.records.retain(|key, record| !is_old(record) || is_held(*key));
         }
     }

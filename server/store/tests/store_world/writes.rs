@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, WallOffset};
 use memring_protocol::version::{Slot, Stamp, Version};
-use memring_store::{ApplyOutcome, EntryChange, MissReason, UpdateOutcome};
+use memring_store::{Access, ApplyOutcome, EntryChange, MissReason, UpdateOutcome};
 
 use super::flow::Flow;
 use super::model::Record;
@@ -228,7 +228,7 @@ impl World {
         let most = if is_exact { most - 1 } else { most };
         assert!((least..=most).contains(&flow.tombstones), "key {key}: tombstones, {before:?}, {end:?}: {flow:?}");
         let may_be_dropped = before == Before::Tombstone && end == End::Kept && flow.tombstones_dropped > 0;
-        if may_be_dropped && self.store.version(self.now, name(key), false).is_none() {
+        if may_be_dropped && self.store.version(self.now, name(key), Access::Peek).is_none() {
             self.model.records.remove(&key);
         }
         self.record(key, entry, end, amends);
@@ -252,7 +252,9 @@ impl World {
         }
         match self.model.live(self.now, key).map(|record| record.entry.version) {
             None => self.check_listing(key),
-            held => assert_eq!(self.store.version(self.now, name(key), false), held, "key {key} right after {end:?}"),
+            held => {
+                assert_eq!(self.store.version(self.now, name(key), Access::Peek), held, "key {key} right after {end:?}")
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use memring_protocol::entry::Body;
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_protocol::version::Version;
+use memring_store::Access;
 
 use super::cluster::Cluster;
 use super::meta::MetaReply;
@@ -155,7 +156,7 @@ impl Cluster {
         let key = key_of(key);
 
         let is_tombstone = store.peek(now, &key).is_some_and(|entry| entry.body == Body::Tombstone);
-        let held = store.held_version(now, &key, false);
+        let held = store.held_version(now, &key, Access::Peek);
         held.map(|held| (held.version, !is_tombstone && !held.is_witness))
     }
 

@@ -10,6 +10,7 @@ use memring_protocol::limits::FETCH_REPLY_BYTES;
 use memring_protocol::message::{DeltaResult, FetchRange, FetchReply, Refusal};
 use memring_protocol::version::{EvictionMark, Slot, Version};
 use memring_protocol::witness::WitnessedValue;
+use memring_store::Access;
 
 use super::LocalCopies;
 use super::jobs::{JobContext, ReceivedPage};
@@ -279,7 +280,7 @@ impl LocalCopies {
         let store = &self.shared.store;
         for (key, entry) in valueless.filter(|(key, _)| self.is_owned(key.partition())) {
             self.shared.clock.observe(entry.version.stamp);
-            let is_held = store.version(now.cluster, &key, false) >= Some(entry.version);
+            let is_held = store.version(now.cluster, &key, Access::Peek) >= Some(entry.version);
             if is_held || store.disk_values().restore_unverified(now.cluster, &key, &entry) {
                 continue;
             }

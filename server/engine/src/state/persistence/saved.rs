@@ -24,7 +24,7 @@ use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
-use memring_store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
+use memring_store::{Access, AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 use parking_lot::Mutex;
 
 use super::Persistence;
@@ -365,7 +365,7 @@ impl<'a> SectionLoader<'a> {
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
 
         // The caller treats every outcome but `Stored` as an eviction, so `OutOfMemory` also stands for a lost value.
-        if store.version(now, *key, false) == Some(entry.version) {
+        if store.version(now, *key, Access::Peek) == Some(entry.version) {
             ApplyOutcome::Stored
         } else {
             ApplyOutcome::OutOfMemory

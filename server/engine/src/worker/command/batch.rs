@@ -11,13 +11,13 @@ use memring_messages::{BATCH_MUTATIONS_MAX, Mutations, WriteSource};
 use memring_protocol::key::Key;
 use memring_protocol::level::{Level, majority};
 use memring_protocol::message::{GetMutation, Mutation};
+use memring_store::Access;
 
 use super::Commands;
 use super::deferred::{Candidate, DeferredCommand, KeyOperation, Plan};
 use super::parent::{Requester, WriteParent};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
-use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
 use crate::worker::runtime::tally::ReadKind;
@@ -196,7 +196,7 @@ impl BatchBuilder<'_, '_> {
     /// Returns how long the value will be after the accepted commands, as far as this node's copy shows that.
     fn local_value_len(&self) -> usize {
         let held_len =
-            self.ctx.shared.store.with_item(self.ctx.cluster_time(), self.key, AS_PEEK, |item| item.value_len());
+            self.ctx.shared.store.with_item(self.ctx.cluster_time(), self.key, Access::Peek, |item| item.value_len());
         let len_after = |len: usize, mutation: &Mutation| match mutation {
             Mutation::Store(store) if keeps_value(mutation) => len + store.new.value.len(),
             Mutation::Store(store) => store.new.value.len(),

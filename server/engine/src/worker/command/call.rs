@@ -5,7 +5,7 @@ use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
 use memring_protocol::message::GetMutation;
 use memring_protocol::text::{EchoFlags, MetaRequest};
-use memring_store::MissReason;
+use memring_store::{Access, MissReason};
 
 use crate::effect::Ticket;
 
@@ -87,8 +87,7 @@ impl MetaCall {
         matches!(self.kind, MetaKind::Get | MetaKind::Debug)
     }
 
-    /// Whether this read counts as an access of the item.
-    pub(crate) fn is_access(&self) -> bool {
-        !self.is_peek && self.kind != MetaKind::Debug
+    pub(crate) fn access(&self) -> Access {
+        if self.is_peek || self.kind == MetaKind::Debug { Access::Peek } else { Access::Bump }
     }
 }

@@ -50,15 +50,15 @@ impl Commands {
     pub(super) fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.read_at = ctx.mono();
         call.miss_reason = ctx.miss_reason(&key);
-        let is_access = call.is_access();
+        let access = call.access();
         let level = if call.lease_request.is_some() { Some(Level::Quorum) } else { call.level };
         let target = WriteTarget::at(key, level);
 
-        match self.reads.read_at_once(ctx, &target, is_access) {
+        match self.reads.read_at_once(ctx, &target, access) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => {
                 let reads = KeyReads::from_buf([KeyRead::of(target.key)]);
-                self.reads.start(ctx, ReplyShape::Meta(call), reads, target.level, is_access);
+                self.reads.start(ctx, ReplyShape::Meta(call), reads, target.level, access);
             }
         }
     }

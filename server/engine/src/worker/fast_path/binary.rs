@@ -4,11 +4,10 @@ use bytes::BytesMut;
 use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
-use memring_store::{ItemLookup, ItemView};
+use memring_store::{Access, ItemLookup, ItemView};
 
 use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath};
 use crate::worker::read::is_only_copy;
-use crate::worker::runtime::access::AS_ACCESS;
 
 impl FastPath<'_> {
     /// Appends the answer to `out`. Returns `None` if the request needs the general path.
@@ -36,7 +35,7 @@ impl FastPath<'_> {
             Some(value_len)
         };
 
-        let status = match self.shared.store.lookup(self.now, key, AS_ACCESS, put) {
+        let status = match self.shared.store.lookup(self.now, key, Access::Bump, put) {
             ItemLookup::Found(value_len) => {
                 self.count_single_get(key, Some(value_len));
                 AnswerStatus::Hit

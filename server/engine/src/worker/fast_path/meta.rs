@@ -5,7 +5,7 @@ use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
-use memring_store::{ItemLookup, ItemView};
+use memring_store::{Access, ItemLookup, ItemView};
 
 use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError};
 use crate::worker::command::meta_answers::{involves_lease, ttl};
@@ -35,7 +35,7 @@ impl FastPath<'_> {
         }
 
         let put = |item: &ItemView<'_>| self.put_meta_hit(request, key, item, out);
-        match self.shared.store.lookup(self.now, key, !request.is_peek(), put) {
+        match self.shared.store.lookup(self.now, key, Access::bump_if(!request.is_peek()), put) {
             ItemLookup::Declined => None,
             ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,
             ItemLookup::Found(value_len) => {

@@ -18,11 +18,10 @@ use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::message::StoreMode;
 use memring_protocol::text::{Command, ErrorReply, Keys, Response, StoreVerb, put_end};
 use memring_protocol::version::{Slot, Stamp, Version};
-use memring_store::{EntryChange, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
+use memring_store::{Access, EntryChange, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 use smallvec::SmallVec;
 
 use super::read::is_only_copy;
-use super::runtime::access::AS_ACCESS;
 use super::runtime::block::put_block;
 use super::runtime::tally::{CommandCounters, ReadKind};
 use crate::state::feed::Record;
@@ -273,7 +272,7 @@ impl FastPath<'_> {
             Some(value_len)
         };
 
-        let value_len = match self.shared.store.lookup(self.now, key, AS_ACCESS, put) {
+        let value_len = match self.shared.store.lookup(self.now, key, Access::Bump, put) {
             ItemLookup::Found(value_len) => {
                 get.hits += 1;
                 Some(value_len)

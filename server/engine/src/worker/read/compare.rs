@@ -11,6 +11,7 @@ use memring_messages::{Reply, Request};
 use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::Slot;
+use memring_store::Access;
 use smallvec::SmallVec;
 
 use super::compared_gets::{Clients, ComparedGets, PendingRequest};
@@ -304,8 +305,7 @@ impl<M> Reads<M> {
             && let Some(gets) = self.comparisons.get_mut(id)
         {
             gets.waiting += 1;
-            let is_access = true;
-            self.start(ctx, ReplyShape::Compared(id, rows), reads, None, is_access);
+            self.start(ctx, ReplyShape::Compared(id, rows), reads, None, Access::Bump);
         }
     }
 

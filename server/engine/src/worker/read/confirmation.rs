@@ -4,9 +4,8 @@
 use memring_cluster::quorum::Slots;
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};
-use memring_store::{ItemLookup, ItemView};
+use memring_store::{Access, ItemLookup, ItemView};
 
-use crate::worker::runtime::access::AS_ACCESS;
 use crate::worker::runtime::context::Context;
 
 /// What a read of one key needs besides the local copy. A replica *confirms* a key by saying that it has the same
@@ -34,7 +33,7 @@ impl<T> LocalCopy<T> {
         key: KeyRef<'_>,
         copy: impl FnOnce(&ItemView<'_>) -> Option<T>,
     ) -> Option<Self> {
-        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, AS_ACCESS, copy);
+        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, Access::Bump, copy);
 
         match lookup {
             ItemLookup::Found(hit) => Some(Self { version, hit: Some(hit) }),

@@ -11,7 +11,7 @@ use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::Slot;
-use memring_store::MissReason;
+use memring_store::{Access, MissReason};
 use smallvec::SmallVec;
 
 use super::ReplyShape;
@@ -37,8 +37,7 @@ pub(crate) struct Gather<M> {
     pub(super) shape: ReplyShape<M>,
     /// The level that the request specifies, if any.
     pub(super) level: Option<Level>,
-    /// Whether the read counts as an access of the items. That of an export does not.
-    pub(super) is_access: bool,
+    pub(super) access: Access,
     pub(super) reads: KeyReads,
     /// Why each key would be missing. Empty unless a client watches fetches.
     pub(super) miss_reasons: Vec<MissReason>,
@@ -94,7 +93,7 @@ pub(super) struct KeyReader<'a> {
     pub(super) topology: &'a Topology,
     pub(super) now: Now,
     pub(super) worker: u16,
-    pub(super) is_access: bool,
+    pub(super) access: Access,
     pub(super) queries: &'a mut QueryMessages,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
     pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
@@ -117,9 +116,9 @@ impl<M> Gather<M> {
 
 impl<'a> KeyReader<'a> {
     #[inline(always)]
-    pub(super) fn new(ctx: &Context<'a>, is_access: bool, queries: &'a mut QueryMessages) -> Self {
+    pub(super) fn new(ctx: &Context<'a>, access: Access, queries: &'a mut QueryMessages) -> Self {
         let Context { shared, topology, now, worker, .. } = *ctx;
-        Self { shared, topology, now, worker, is_access, queries, from_disk: None }
+        Self { shared, topology, now, worker, access, queries, from_disk: None }
     }
 
     /// The first steps of a key's read, at the level of the request or of the key.
@@ -197,7 +196,7 @@ impl<'a> KeyReader<'a> {
     fn local_item(&self, key: &Key) -> ReadHit {
         match self.from_disk {
             Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
-            None => self.shared.store.fetch(self.now.cluster, key, self.is_access),
+            None => self.shared.store.fetch(self.now.cluster, key, self.access),
         }
     }
 
@@ -242,7 +241,7 @@ impl<'a> KeyReader<'a> {
         }
 
         let item = entry.into_live_item(self.now.cluster)?;
-        if op.has_missed() && self.is_access {
+        if op.has_missed() && self.access.bumps() {
             self.shared.store.replication().report_served(key.digest().token());
         }
         Some((item, access))
@@ -251,8 +250,8 @@ impl<'a> KeyReader<'a> {
     /// Queues a query to a peer, or answers it at once if the replica is this node.
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, mode: ReadMode) {
         let is_last_resort = op.is_last_resort();
-        let is_access = self.is_access && !op.is_probe(mode);
-        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access, is_last_resort };
+        let access = if op.is_probe(mode) { Access::Peek } else { self.access };
+        let options = ReadOptions { epoch: self.topology.epoch(), mode, access, is_last_resort };
         if !self.topology.is_up(slot) {
             // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);

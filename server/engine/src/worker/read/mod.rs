@@ -33,7 +33,7 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal};
 use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
-use memring_store::PREFETCH_KEYS_MAX;
+use memring_store::{Access, PREFETCH_KEYS_MAX};
 
 use self::compared_gets::ComparedGets;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
@@ -141,26 +141,25 @@ impl<M> Reads<M> {
     #[inline(always)]
     pub(crate) fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
         let shape = ReplyShape::Values { ticket, with_cas, kind: ReadKind::Get };
-        let is_access = true;
-        self.start(ctx, shape, reads, None, is_access);
+        self.start(ctx, shape, reads, None, Access::Bump);
     }
 
-    /// Reads keys at the level of the request, or at their own. For `is_access`, see [`Gather::is_access`].
+    /// Reads keys at the level of the request, or at their own.
     pub(crate) fn start(
         &mut self,
         ctx: &mut Context<'_>,
         shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
-        is_access: bool,
+        access: Access,
     ) {
-        let gather = self.new_gather(ctx, shape, reads, level, is_access);
+        let gather = self.new_gather(ctx, shape, reads, level, access);
         let id = self.gathers.insert(gather);
         let hedge_at = ctx.mono().after(self.hedging.after());
         let Some(gather) = self.gathers.get_mut(id) else { return };
 
         let Context { shared, counters, .. } = *ctx;
-        let mut reader = KeyReader::new(ctx, is_access, &mut self.queries);
+        let mut reader = KeyReader::new(ctx, access, &mut self.queries);
         let mut disputed = Vec::new();
         let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -208,8 +207,7 @@ impl<M> Reads<M> {
 
     /// Opens a gather whose results are supplied by writes, through [`Reads::set_result`].
     pub(crate) fn open(&mut self, ctx: &Context<'_>, shape: ReplyShape<M>, reads: KeyReads) -> OpId {
-        let is_access = true;
-        let gather = self.new_gather(ctx, shape, reads, None, is_access);
+        let gather = self.new_gather(ctx, shape, reads, None, Access::Bump);
         self.gathers.insert(gather)
     }
 
@@ -219,7 +217,7 @@ impl<M> Reads<M> {
         shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
-        is_access: bool,
+        access: Access,
     ) -> Gather<M> {
         let watched = ctx.shared.telemetry.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
@@ -227,14 +225,14 @@ impl<M> Reads<M> {
 
         let waiting = reads.len();
         let deadline = ctx.mono().after(READ_TIMEOUT);
-        Gather { shape, level, is_access, reads, miss_reasons, waiting, is_unmet: false, started_at: None, deadline }
+        Gather { shape, level, access, reads, miss_reasons, waiting, is_unmet: false, started_at: None, deadline }
     }
 
     /// Reads the local copy if one copy is enough, and it is complete and has the item. After `None` the caller must
     /// start a full read.
-    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, is_access: bool) -> ReadHit {
+    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, access: Access) -> ReadHit {
         let is_local = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
-        if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, is_access) } else { None }
+        if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, access) } else { None }
     }
 
     /// Handles a replica's results. A reply that defers every key (`Later`) counts as lost, so that retries end.
@@ -285,7 +283,7 @@ impl<M> Reads<M> {
 
     fn on_read_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot, result: ReadResult) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
-        let is_access = gather.is_access;
+        let access = gather.access;
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         let KeyReadState::Querying(op) = &mut read.state else { return };
 
@@ -293,7 +291,7 @@ impl<M> Reads<M> {
             // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let is_last_resort = op.is_last_resort();
-            let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access, is_last_resort };
+            let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, access, is_last_resort };
             return self.queries.push_retry(from, options, read_id, &read.key);
         }
 
@@ -301,7 +299,7 @@ impl<M> Reads<M> {
             self.queries.history.on_value(entry.value_len());
         }
 
-        let mut reader = KeyReader::new(ctx, is_access, &mut self.queries);
+        let mut reader = KeyReader::new(ctx, access, &mut self.queries);
         reader.on_result(&read.key, op, from, result);
         let next = reader.advance(read_id, read);
         let wake_at = read.hedge_at;
@@ -326,7 +324,7 @@ impl<M> Reads<M> {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
-                let source = if gather.is_access { WriteSource::Client } else { WriteSource::Repair };
+                let source = if gather.access.bumps() { WriteSource::Client } else { WriteSource::Repair };
                 let target = WriteTarget { source, ..WriteTarget::at(key, gather.level) };
 
                 ctx.counters.read_repairs.increment();

@@ -123,7 +123,8 @@ impl<M> Reads<M> {
         for QueryMessage { slot, options, keys, read_ids, .. } in messages.drain(..) {
             debug_assert_eq!(keys.len(), read_ids.len(), "results are matched to reads by position");
 
-            let ReadOptions { epoch, mode, is_access, is_last_resort } = options;
+            let ReadOptions { epoch, mode, access, is_last_resort } = options;
+            let is_access = access.bumps();
             let request =
                 Request::Read(ReadRequest { epoch, mode, is_access, logs_delete: false, is_last_resort, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
@@ -144,6 +145,8 @@ impl<M> Reads<M> {
 mod tests {
     use memring_protocol::ring::Epoch;
 
+    use memring_store::Access;
+
     use super::*;
 
     fn sizes(queries: &QueryMessages) -> Vec<(u16, usize)> {
@@ -154,7 +157,12 @@ mod tests {
     fn a_message_has_one_peer_and_one_set_of_options() {
         let mut queries = QueryMessages::new();
         let slot = |number| Slot::new(number).unwrap();
-        let options = |mode, is_access| ReadOptions { epoch: Epoch(1), mode, is_access, is_last_resort: false };
+        let options = |mode, is_read| ReadOptions {
+            epoch: Epoch(1),
+            mode,
+            access: Access::bump_if(is_read),
+            is_last_resort: false,
+        };
         let key = Key::copy_from(b"key").unwrap();
         for index in 0..7 {
             let read_id = KeyReadId { gather: 1, index };
@@ -179,7 +187,8 @@ mod tests {
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
         let mut queries = QueryMessages::new();
-        let options = ReadOptions { epoch: Epoch(1), mode: ReadMode::Digest, is_access: true, is_last_resort: false };
+        let options =
+            ReadOptions { epoch: Epoch(1), mode: ReadMode::Digest, access: Access::Bump, is_last_resort: false };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
         assert!(!queries.are_due());

@@ -24,7 +24,7 @@ impl<M> Reads<M> {
         }
 
         let is_large = !self.queries.history.fits_reply(gather.reads.len());
-        let mut reader = KeyReader::new(ctx, gather.is_access, &mut self.queries);
+        let mut reader = KeyReader::new(ctx, gather.access, &mut self.queries);
         let has_time = now.after(2 * HEDGE_AFTER_MAX) < gather.deadline;
         let is_busy = |slot| ctx.calls.peers.is_busy(now, slot);
         let mut wake_at = gather.deadline;
@@ -73,7 +73,7 @@ impl<M> Reads<M> {
         let KeyReadState::Querying(op) = &mut read.state else { return false };
 
         op.on_stalled(from);
-        let next = KeyReader::new(ctx, gather.is_access, &mut self.queries).advance(read_id, read);
+        let next = KeyReader::new(ctx, gather.access, &mut self.queries).advance(read_id, read);
         let is_waiting = matches!(&read.state, KeyReadState::Querying(op) if op.has_stalled());
 
         let wake_at = read.hedge_at;
@@ -82,8 +82,8 @@ impl<M> Reads<M> {
     }
 
     /// Whether a read counts as a use of its item.
-    pub(crate) fn is_access(&self, read_id: KeyReadId) -> bool {
-        self.gathers.get(read_id.gather).is_some_and(|gather| gather.is_access)
+    pub(crate) fn bumps(&self, read_id: KeyReadId) -> bool {
+        self.gathers.get(read_id.gather).is_some_and(|gather| gather.access.bumps())
     }
 
     /// Restarts a key's read after its disk read has finished, successfully or not.
@@ -100,7 +100,7 @@ impl<M> Reads<M> {
         }
 
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-        let mut reader = KeyReader { from_disk, ..KeyReader::new(ctx, gather.is_access, &mut self.queries) };
+        let mut reader = KeyReader { from_disk, ..KeyReader::new(ctx, gather.access, &mut self.queries) };
         let next = reader.begin(read_id, read, gather.level, ctx.counters);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);

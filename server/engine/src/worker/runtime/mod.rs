@@ -2,7 +2,6 @@
 //!
 //! This layer must not know what an operation does.
 
-pub(crate) mod access;
 pub(crate) mod block;
 pub(crate) mod calls;
 pub(crate) mod context;

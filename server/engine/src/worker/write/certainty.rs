@@ -12,10 +12,9 @@ use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
-use memring_store::{CurrentEntry, HeldVersion};
+use memring_store::{Access, CurrentEntry, HeldVersion};
 
 use crate::state::copies::{EndedChanges, Term};
-use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 
 /// How often a lookup is repeated because of writes in flight. Each takes about as long as such a write.
@@ -101,7 +100,7 @@ impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
-        let held = store.held_version(ctx.cluster_time(), key, AS_PEEK);
+        let held = store.held_version(ctx.cluster_time(), key, Access::Peek);
         let own = self.own_copy(ctx, key, held, store.replication().eviction_mark(key.partition()));
 
         self.replies.is_waiting() && !self.replies.proves_newest(own)

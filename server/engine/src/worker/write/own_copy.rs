@@ -14,13 +14,12 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult};
 use memring_protocol::version::{Slot, Stamp};
 use memring_store::buffer_pool::detach_from_reply;
-use memring_store::{ItemLookup, ItemView};
+use memring_store::{Access, ItemLookup, ItemView};
 
 use super::outcome::Outcome;
 use super::unordered::{apply_stamped, chosen_token};
 use super::{WriteOp, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
-use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -141,7 +140,7 @@ fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome:
     }
 
     let metadata = |item: &ItemView<'_>| Some(OwnItem { cas: item.cas(), expiry: item.expiry(), marks: item.marks() });
-    let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, AS_PEEK, metadata);
+    let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, Access::Peek, metadata);
     match lookup {
         ItemLookup::Found(own) => shows_outcome(&own, mutation, outcome),
         ItemLookup::Absent => true,

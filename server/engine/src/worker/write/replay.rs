@@ -23,13 +23,12 @@ use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::{Key, KeyDigest, Partition};
 use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
-use memring_store::StoredEntry;
+use memring_store::{Access, StoredEntry};
 use parking_lot::MutexGuard;
 
 use super::lineage_query::recent_lineage;
 use super::operation::WriteResult;
 use crate::state::Shared;
-use crate::worker::runtime::access::AS_PEEK;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};
@@ -244,7 +243,7 @@ impl Replays {
             return self.end(ctx, &missed, end);
         }
 
-        let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, AS_PEEK) {
+        let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, Access::Peek) {
             _ if ctx.shared.store.replication().is_clearing(partition) => None,
             StoredEntry::Found(entry, _) => Some(entry),
             StoredEntry::Absent => None,
@@ -342,7 +341,7 @@ impl Replays {
     /// A repair also goes on with the confirmed version, until the target acknowledges it. The leader may not reach the
     /// target, and no later comparison offers this stamp again.
     pub(crate) fn on_read_repair_ended(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, result: &WriteResult) {
-        let held = ctx.shared.store.held_version(ctx.cluster_time(), &missed.key, AS_PEEK);
+        let held = ctx.shared.store.held_version(ctx.cluster_time(), &missed.key, Access::Peek);
         // A witness record gets a read repair in any term, so its version may well stay.
         let is_missed = held.filter(|held| !held.is_witness).is_some_and(|held| match missed.kind {
             ReplayKind::Hint => held.version == missed.version,

@@ -5,6 +5,7 @@ use memring_protocol::key::KeyRef;
 use super::Evictor;
 use super::placement::Placement;
 use super::spare_queues::SpareAction;
+use crate::change::Access;
 use crate::memory::DEFAULT_NAMESPACE;
 use crate::policy::QueueKind;
 use crate::records::{AccessContext, Addr, Queue, Tail, set_frequency};
@@ -312,7 +313,7 @@ impl Evictor {
 
     /// Evicts a key's item or witness record as if memory were full.
     pub(in crate::shard) fn evict_key(&mut self, entries: &mut Entries, ctx: AccessContext, key: &KeyRef<'_>) {
-        match entries.find_live(ctx, key, false) {
+        match entries.find_live(ctx, key, Access::Peek) {
             Some(addr) if entries.record(addr).has_value() => self.evict(entries, ctx, addr, entries.table.queue(addr)),
             Some(_) => {}
             None => entries.witness_remover().discard(key.digest().token()),

@@ -7,7 +7,7 @@ use memring_protocol::entry::{Body, Expiry, UnixMillis};
 use memring_protocol::key::Key;
 
 use crate::tests::{item_of, tombstone, version_at};
-use crate::{CurrentEntry, EntryChange, MissKind, Store};
+use crate::{Access, CurrentEntry, EntryChange, MissKind, Store};
 
 /// The bytes of every key.
 const KEY_BYTES: usize = 20;
@@ -95,7 +95,7 @@ pub(super) fn memcached_bytes(value_len: usize) -> usize {
 
 impl Cache for Store {
     fn get(&mut self, now: UnixMillis, key: u64) -> bool {
-        self.with_item(now, &key_of(key), true, |_| ()).is_some()
+        self.with_item(now, &key_of(key), Access::Bump, |_| ()).is_some()
     }
 
     fn increment(&mut self, now: UnixMillis, key: u64) -> bool {

@@ -8,6 +8,7 @@ use memring_protocol::entry::{Body, Expiry};
 use memring_protocol::key::Key;
 use memring_protocol::level::majority;
 use memring_protocol::version::Version;
+use memring_store::Access;
 
 use super::presence::{NOTICED_WITHIN_US, Presence, reaches};
 use crate::check::key_order::{ModelItem, ObservedItem};
@@ -148,7 +149,7 @@ impl KeptStates {
         let newest = copy.states.last().map(|state| state.version);
         let shared = cluster.shared(node).expect("the node is up");
 
-        if shared.store.version(cluster.cluster_time(node), &self.key, false) > newest {
+        if shared.store.version(cluster.cluster_time(node), &self.key, Access::Peek) > newest {
             let held = self.held(cluster, node);
             self.copies[node].iter_mut().for_each(|copy| copy.states.extend(held.clone()));
         }
@@ -156,7 +157,7 @@ impl KeptStates {
 
     fn held(&self, cluster: &Cluster, node: usize) -> Option<HeldState> {
         let (store, now) = (&cluster.shared(node)?.store, cluster.cluster_time(node));
-        let version = store.version(now, &self.key, false)?;
+        let version = store.version(now, &self.key, Access::Peek)?;
 
         let item = store.peek(now, &self.key).and_then(|entry| match entry.body {
             Body::Tombstone => None,

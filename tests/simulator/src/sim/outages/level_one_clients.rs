@@ -11,6 +11,7 @@ use memring_protocol::entry::Body;
 use memring_protocol::key::Key;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
+use memring_store::Access;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -353,7 +354,7 @@ impl RecordedKey {
     fn note_evictions(&mut self, cluster: &Cluster) {
         for copy in self.copies.iter_mut().flatten().filter(|copy| copy.state == CopyState::Held) {
             let Some(shared) = cluster.shared(copy.node) else { continue };
-            let held = shared.store.held_version(cluster.cluster_time(copy.node), &self.key, false);
+            let held = shared.store.held_version(cluster.cluster_time(copy.node), &self.key, Access::Peek);
             let is_covered = || shared.store.replication().eviction_mark(self.key.partition()).covers(copy.version);
 
             copy.state = match held {
