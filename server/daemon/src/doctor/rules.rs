@@ -263,18 +263,23 @@ fn same_names(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
     shared.map(describe).collect()
 }
 
-/// Each value that nodes report, with the first node that has it.
+/// Each value that nodes report, with the nodes that have it.
 fn distinct<'a>(
     nodes: &[Responder<'a>],
     value: impl Fn(&'a NodeReport) -> Option<&'a str>,
-) -> BTreeMap<&'a str, &'a str> {
-    let values = nodes.iter().rev().filter_map(|(_, report)| Some((value(report)?, report.status.node.as_str())));
-    values.collect()
+) -> BTreeMap<&'a str, Vec<&'a str>> {
+    let mut nodes_by_value: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (_, report) in nodes {
+        if let Some(value) = value(report) {
+            nodes_by_value.entry(value).or_default().push(&report.status.node);
+        }
+    }
+    nodes_by_value
 }
 
 fn rings(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
     let rings = distinct(nodes, |report| Some(report.status.ring_id.as_str()).filter(|id| !id.is_empty()));
-    let mut nodes: Vec<&str> = rings.into_values().collect();
+    let mut nodes: Vec<&str> = rings.into_values().map(|members| members[0]).collect();
     nodes.sort_unstable();
     (nodes.len() > 1).then(|| {
         let text = format!("there are several rings: {} are in different ones", join_names(&nodes));
@@ -282,8 +287,8 @@ fn rings(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
     })
 }
 
-fn difference(what: &str, values: &BTreeMap<&str, &str>, remedy: Remedy) -> Option<DoctorFinding> {
-    let parts: Vec<String> = values.iter().map(|(value, node)| format!("{value} on {node}")).collect();
+fn difference(what: &str, values: &BTreeMap<&str, Vec<&str>>, remedy: Remedy) -> Option<DoctorFinding> {
+    let parts: Vec<String> = values.iter().map(|(value, nodes)| format!("{value} on {}", join_names(nodes))).collect();
     (parts.len() > 1).then(|| finding(CLUSTER, format!("nodes have different {what}: {}", parts.join(", ")), remedy))
 }
 
@@ -471,13 +476,13 @@ mod tests {
             ("n3", "n3 advertises a loopback address to other hosts", |report| {
                 report.status.members[2].peer = "127.0.0.1:11212".to_owned();
             }),
-            (CLUSTER, "nodes have different releases: 0.2.0 on n1, an earlier one on n2", |report| {
+            (CLUSTER, "nodes have different releases: 0.2.0 on n1 and n3, an earlier one on n2", |report| {
                 report.settings.clear();
             }),
-            (CLUSTER, "nodes have different limits for values: 1048576 on n1, 2097152 on n2", |report| {
+            (CLUSTER, "nodes have different limits for values: 1048576 on n1 and n3, 2097152 on n2", |report| {
                 put(&mut report.settings, "item_size_max", "2097152");
             }),
-            (CLUSTER, "nodes have different memory limits: 1 on n2, 67108864 on n1", |report| {
+            (CLUSTER, "nodes have different memory limits: 1 on n2, 67108864 on n1 and n3", |report| {
                 put(&mut report.settings, "maxbytes", "1");
             }),
         ]);
