@@ -277,7 +277,16 @@ pub(crate) fn parse_file(file: &ConfigFile) -> Result<toml::Table, ConfigError> 
     file.text.parse::<toml::Table>().map_err(|error| {
         let before = error.span().map_or(0, |span| span.start).min(file.text.len());
         let line = file.text.as_bytes()[..before].iter().filter(|&&byte| byte == b'\n').count() + 1;
-        ConfigError(format!("{}: line {line}: {}", file.path, error.message().replace('\n', " ")))
+        let mut message = error.message().replace('\n', " ");
+
+        // The text at any other error may be part of a value, which could be a secret.
+        if message == "duplicate key"
+            && let Some(key) = error.span().and_then(|span| file.text.get(span))
+        {
+            message = format!("duplicate key {}", key.escape_debug());
+        }
+
+        ConfigError(format!("{}: line {line}: {message}", file.path))
     })
 }
 

@@ -100,6 +100,7 @@ fn a_bad_value_is_one_line_that_names_it() {
         ("[[namespace]]\nread = 'one'", "memring.toml: namespace: the prefix is missing"),
         ("[[namespace]]\nprefix = 'a'\nlevel = 1", "memring.toml: namespace \"a\": unknown key level"),
         ("[[namespace]]\nprefix = 'a'\nwrite = 9", "namespace \"a\": write = 9: more than --replicas 3"),
+        ("port = 1\nthreads = 2\nport = 2", "memring.toml: line 3: duplicate key port"),
         ("namespace = 1", "memring.toml: write namespaces as [[namespace]]"),
     ] {
         assert_eq!(check(&[], &[], file).map(|_| ()), Err(error.to_owned()));
