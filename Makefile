@@ -185,16 +185,19 @@ cycles: ## count the cycles of imports and calls between files of the engine
 
 ##@ Benchmarks
 
-bench: bench-production ## bench-production, then the CPU time of single commands, written into docs/performance.md, latency, and bench-timed (QUICK=1: a look, not written, without bench-timed)
-	scripts/side-by-side.sh speed --write docs/performance.md
+bench: bench-production ## bench-production, then the CPU time of single commands, latency, and bench-timed (QUICK=1: a look, without bench-timed)
+	scripts/side-by-side.sh speed
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
 	$(if $(filter-out 0,$(QUICK)),,scripts/test-all.sh timed)
+
+bench-results: ## measure the tables of benches/results.md and docs/performance.md again, or PARTS="name name" (hours; root; TRACE_DIR)
+	benches/results.py $(PARTS)
 
 bench-timed: ## the checks that judge time, and so need an idle machine (over an hour; root)
 	scripts/test-all.sh timed
 
 bench-production: ## hit ratio, CPU time, traffic, throughput and latency of clusters with 16 clients a node, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
-	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
+	scripts/side-by-side.sh production $(OPTIONS)
 
 bench-regressions: ## the production workloads with the default settings, beside the last release; fails on a regression (OPTIONS="--setups cold")
 	scripts/side-by-side.sh production --setups all-copies $(OPTIONS)

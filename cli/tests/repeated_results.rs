@@ -11,12 +11,13 @@ const LATENCY: &str = "Latency at a fixed rate";
 const MEMRING: &str = "memring";
 const COLD: &str = "memring --cold-replicas 1";
 
-/// The generated workloads that do not fit into the cache and have 48 clients, by the size of their clusters.
-const SMALL_CLUSTERS: [&str; 10] = [
+/// The generated workloads that do not fit into the cache and have 16 clients for each node, by the size of their clusters.
+const SMALL_CLUSTERS: [&str; 11] = [
     "web",
     "mimir",
     "loki",
     "loki-six",
+    "loki-chunks",
     "twitter-14",
     "twitter-19",
     "twitter-23",
@@ -32,7 +33,7 @@ fn cells(line: &str) -> Vec<&str> {
 
 /// Returns the figures in one cell of a table of the production workloads. A cell with a dash has none.
 fn numbers(page: &str, title: &str, workload: &str, cluster: &str) -> Vec<String> {
-    let (_, rest) = page.split_once(&format!("\n**{title}")).expect(title);
+    let (_, rest) = page.split_once(&format!("\n{title}")).expect(title);
     let mut rows = rest.lines().skip(2).take_while(|line| line.starts_with('|')).map(cells);
 
     let column = rows.next().and_then(|head| head.iter().position(|name| *name == cluster)).expect(cluster);
@@ -47,7 +48,7 @@ fn assert_contains(path: &str, text: &str) {
 
 #[test]
 fn the_readme_compares_with_the_results_of_the_production_workloads() {
-    let page = read("docs/performance.md");
+    let page = read("benches/results.md");
     let mut table = String::new();
 
     for workload in ["web", "mimir"] {
@@ -69,7 +70,7 @@ fn the_readme_compares_with_the_results_of_the_production_workloads() {
 
 #[test]
 fn the_summary_of_the_costs_has_the_ranges_of_the_production_workloads() {
-    let page = read("docs/performance.md");
+    let page = read("benches/results.md");
     let number = |title, workload, cluster, index: usize| -> Option<f64> {
         numbers(&page, title, workload, cluster).get(index).map(|text| text.parse().expect("a number"))
     };

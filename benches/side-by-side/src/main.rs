@@ -11,8 +11,8 @@
 //! clusters        `production`, and `hits`
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
 //! overload        thousands of connections   requests   the commands of `applications`
-//! page            docs/performance.md        proxy      twemproxy
 //! regressions     losses since a baseline    goals      ratios to rivals
+//! proxy           twemproxy
 //! applications    `hits` of sessions, locks, queues and other keys that nobody refills
 //! drills          `size` and `soak`: a full cluster through faults and planned operations
 //! ```
@@ -31,7 +31,6 @@ mod items;
 mod memory;
 mod memory_report;
 mod overload;
-mod page;
 mod pipeline;
 mod policies;
 mod protocols;
@@ -57,7 +56,6 @@ use clock::Stopwatch;
 use clusters::Comparison;
 use clusters::production::{self, costs};
 use drills::{size, soak};
-use page::Destination;
 use proxy::Proxy;
 use recorded::Recording;
 use selection::{Part, Selection};
@@ -102,8 +100,7 @@ const USAGE: &str =
   --nutcracker BINARY  compares clusters with this twemproxy, too
   production and speed also take
   --rounds NUMBER      measures every server so many times in each row [15 for production, 21 for speed]
-  --baseline BINARY    another memring, or `none`. It takes part in the same rounds, and a regression fails the run
-  --write FILE         also puts the tables of a whole run into this page, between its marks";
+  --baseline BINARY    another memring, or `none`. It takes part in the same rounds, and a regression fails the run";
 
 /// A tenth of the smallest still holds the largest item several times. The largest is a TiB.
 const MEGABYTES: RangeInclusive<u64> = 40..=1 << 20;
@@ -133,7 +130,6 @@ struct Arguments {
     memcached_proxy: String,
     baseline: String,
     runs: Option<usize>,
-    page: String,
     megabytes: Option<u64>,
     minutes: Option<u64>,
     phases: Vec<String>,
@@ -188,7 +184,7 @@ fn run(args: &Arguments) -> Result<()> {
         ("production", is_quick) => {
             let rounds = args.rounds.unwrap_or(if is_quick { costs::QUICK_ROUNDS } else { costs::ROUNDS });
             let repetitions = costs::Repetitions { runs: args.runs.unwrap_or(1), rounds };
-            costs::run(&comparison, &args.production_files, repetitions, &destination(args))
+            costs::run(&comparison, &args.production_files, repetitions)
         }
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
@@ -245,39 +241,7 @@ fn request(args: &Arguments, proxy: Option<Proxy>, baseline: Option<Contestant>)
         counter: args.counter.clone(),
         proxy,
         baseline,
-        destination: destination(args),
     }
-}
-
-fn destination(args: &Arguments) -> Destination {
-    Destination { page: page(args), command: command(args) }
-}
-
-/// Only a whole run is worth keeping.
-fn page(args: &Arguments) -> String {
-    let has_all_rows = args.only.is_empty() && args.selection == Selection::default();
-    let is_complete = has_all_rows && !args.is_quick && !args.syscalls_alone;
-    if !is_complete && !args.page.is_empty() {
-        eprintln!("side-by-side: {} stays as it is: this is not the whole run", args.page);
-    }
-    if is_complete { args.page.clone() } else { String::new() }
-}
-
-/// What to type for the same tables, on any machine.
-fn command(args: &Arguments) -> String {
-    let mut command = format!("scripts/side-by-side.sh {}", args.what);
-    if !args.production_files.is_empty() {
-        let names: Vec<&str> = args.production_files.iter().filter_map(|file| file.rsplit('/').next()).collect();
-        command = format!("TRACES='{}' {command}", names.join(" "));
-    }
-
-    let rounds = args.rounds.map(|rounds| format!(" --rounds {rounds}"));
-    let runs = args.runs.map(|runs| format!(" --runs {runs}"));
-    let only = (!args.only.is_empty()).then(|| format!(" --only '{}'", args.only));
-    let flag = |is_given: bool, flag: &str| is_given.then(|| flag.to_owned());
-    let words = [flag(args.is_quick, " --quick"), rounds, runs, only, flag(args.syscalls_alone, " --syscalls")];
-    words.into_iter().flatten().for_each(|word| command += &word);
-    command
 }
 
 /// Nothing if the words are not an order.
@@ -306,7 +270,6 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
                 args.baseline = Some(words.next()?).filter(|binary| binary != "none").unwrap_or_default();
             }
             "--runs" if is_production => args.runs = Some(words.next()?.parse().ok().filter(|runs| *runs > 0)?),
-            "--write" => args.page = words.next()?,
             "--quick" => args.is_quick = true,
             "--memring" => args.memring = words.next()?,
             "--memcached" => args.memcached = words.next()?,
@@ -321,7 +284,7 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Arguments, command, page, parse_args};
+    use super::{Arguments, parse_args};
 
     fn args(line: &str) -> Option<Arguments> {
         parse_args(line.split(' ').map(str::to_owned))
@@ -332,26 +295,6 @@ mod tests {
         let found = args("hits --memcached /b --quick --memring /a").expect("an order");
         assert_eq!((found.what.as_str(), found.is_quick, found.older.as_str()), ("hits", true, ""));
         assert_eq!((found.memring.as_str(), found.memcached.as_str()), ("/a", "/b"));
-    }
-
-    #[test]
-    fn a_command_for_people_has_what_changes_the_results_and_no_path() {
-        let line = "speed --memring /a --rounds 9 --memcached /b --only GET --write /page --quick";
-        let found = args(line).expect("an order");
-        assert_eq!(command(&found), "scripts/side-by-side.sh speed --quick --rounds 9 --only 'GET'");
-        assert_eq!((found.page.as_str(), found.syscalls_alone), ("/page", false));
-
-        let found = args("production --memring /a --memcached /b --production /c/d.xz").expect("an order");
-        assert_eq!(command(&found), "TRACES='d.xz' scripts/side-by-side.sh production");
-    }
-
-    #[test]
-    fn a_page_keeps_whole_runs_alone() {
-        let line = "speed --memring /a --memcached /b --write /page";
-        assert_eq!(page(&args(line).expect("an order")), "/page");
-        for more in ["--quick", "--only GET", "--traces web", "--setups cold", "--syscalls"] {
-            assert_eq!(page(&args(&format!("{line} {more}")).expect("an order")), "", "{more}");
-        }
     }
 
     #[test]

@@ -24,7 +24,6 @@ mod workloads;
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
 
-use crate::page::{self, Destination};
 use crate::proxy::Proxy;
 use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
@@ -64,7 +63,6 @@ pub(crate) struct Request {
     pub(crate) counter: String,
     pub(crate) proxy: Option<Proxy>,
     pub(crate) baseline: Option<Contestant>,
-    pub(crate) destination: Destination,
 }
 
 /// The first contestant is memring, the second the yardstick. Whatever answers wrongly ends the run with an error.
@@ -85,21 +83,26 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
     if parts.is_empty() {
         return Err(Error::other("--only names no row"));
     }
-    let names: Vec<String> = contestants.iter().map(|contestant| contestant.name.clone()).collect();
-    let text = |table: fn(&Section) -> Option<&String>| {
-        let with_heading = |part: &Section| Some(format!("\n### {}\n\n{}", part.title, table(part)?));
-        page::facts(&names, &request.destination.command) + &parts.iter().filter_map(with_heading).collect::<String>()
-    };
-    println!("{}", text(|part| Some(&part.details)));
-    request.destination.write("speed", &text(|part| part.summary.as_ref()))
+
+    for Section { title, summary, .. } in &parts {
+        if let Some(summary) = summary {
+            println!("{title}\n\n{summary}");
+        }
+    }
+
+    println!("Details\n");
+    for Section { title, details, .. } in &parts {
+        println!("{title}\n\n{details}");
+    }
+    Ok(())
 }
 
 /// One table of results.
 struct Section {
     title: &'static str,
-    /// For standard output: all figures, the goals and the regressions.
+    /// All figures, the goals and the regressions.
     details: String,
-    /// For the manual, if it shows this section.
+    /// The ratios alone, if the section compares CPU times.
     summary: Option<String>,
 }
 

@@ -10,7 +10,6 @@ use super::workload::Workload;
 use super::{baseline, goals, rounds};
 use crate::clock::Stopwatch;
 use crate::clusters::{Comparison, Plan, Setup};
-use crate::page::{self, Destination};
 
 pub(crate) const ROUNDS: usize = 15;
 
@@ -30,12 +29,7 @@ pub(crate) struct Repetitions {
 }
 
 /// Measures the built-in workloads and those of the files. A row that fails does not stop the others.
-pub(crate) fn run(
-    comparison: &Comparison,
-    files: &[String],
-    repetitions: Repetitions,
-    destination: &Destination,
-) -> Result<()> {
+pub(crate) fn run(comparison: &Comparison, files: &[String], repetitions: Repetitions) -> Result<()> {
     let sources = chosen_sources(comparison, files)?;
     let mut rows: Vec<Row> = Vec::new();
     for source in &sources {
@@ -50,13 +44,10 @@ pub(crate) fn run(
 
     let mut names = vec![comparison.memring.name.clone(), comparison.memcached.name.clone()];
     names.extend(comparison.proxy.map(|proxy| proxy.name.clone()));
-    let mut for_page = page::facts(&names, &destination.command);
-    println!("{for_page}");
+    println!("Servers: {}\n", names.join(", "));
 
     for quantity in &QUANTITIES {
-        let table = quantity.table(&rows);
-        println!("{}\n\n{table}", quantity.title);
-        for_page += &format!("\n**{}**\n\n{table:#}", quantity.title);
+        println!("{}\n\n{}", quantity.title, quantity.table(&rows));
     }
 
     let has_all_rows = comparison.selection.traces().is_empty() && rows.len() == sources.len();
@@ -68,7 +59,7 @@ pub(crate) fn run(
     if rows.len() < sources.len() {
         return Err(Error::other(format!("failed rows: {}", sources.len() - rows.len())));
     }
-    destination.write("production", &for_page)
+    Ok(())
 }
 
 fn chosen_sources(comparison: &Comparison, files: &[String]) -> Result<Vec<Source>> {
