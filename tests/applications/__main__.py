@@ -4,6 +4,7 @@ import argparse
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -100,7 +101,10 @@ def row(event: Event, setup: Setup, runs: list[Run]) -> str:
 
 def write(table: str) -> None:
     page = hosts.TOP / "docs/survive.md"
-    page.write_text(re.sub(re.escape(line(HEADER)) + r"(\|.*\n)*", table, page.read_text()))
+    version = subprocess.check_output([os.environ["MEMRING_BIN"], "--version"], text=True).splitlines()[0]
+
+    earlier = re.escape(line(HEADER)) + r"(\|.*\n)*(\nMeasured with .*\n)?"
+    page.write_text(re.sub(earlier, f"{table}\nMeasured with {version}.\n", page.read_text()))
 
 
 def parse_arguments() -> argparse.Namespace:

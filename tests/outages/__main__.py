@@ -9,6 +9,7 @@ import argparse
 import contextlib
 import os
 import platform
+import subprocess
 import sys
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
@@ -44,7 +45,8 @@ def measure_table(faults: list[Fault], memring: str, memcached: str, parallel: i
             rows.append(row + ["-"] * (len(head) - len(row)))
 
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
-    return f"{table}\nMeasured on {os.cpu_count()} cores, {platform.machine()}, with {parallel} clusters at a time.\n"
+    version = subprocess.check_output([memring, "--version"], text=True).splitlines()[0]
+    return f"{table}\nMeasured with {version} on {os.cpu_count()} cores, {platform.machine()}, with {parallel} clusters at a time.\n"
 
 
 def main() -> None:

@@ -4,6 +4,7 @@ import os
 import pathlib
 import platform
 import statistics
+import subprocess
 import textwrap
 
 import plots
@@ -210,7 +211,8 @@ def write(cells):
 
 def preface(settings):
     """The first lines: the method, and the meaning of the columns."""
-    where = f"on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release().split('-')[0]}"
+    version = subprocess.check_output([os.environ["MEMRING_BIN"], "--version"], text=True).splitlines()[0]
+    where = f"with {version}, on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release().split('-')[0]}"
     facts = settings | {"where": where}
     paragraphs = PREFACE.format(**facts).split("\n\n") + [text for text in [os.environ.get("REMARK", "")] if text]
     return "\n\n".join(textwrap.fill(text, PAGE_WIDTH) for text in paragraphs).splitlines()
