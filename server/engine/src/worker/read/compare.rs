@@ -15,10 +15,10 @@ use memring_store::Access;
 use smallvec::SmallVec;
 
 use super::compared_gets::{Clients, ComparedGets, PendingRequest};
-use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::held_gets::{GetRequest, HeldGets};
 use super::key_group::KeyGroup;
+use super::key_read::{KeyRead, KeyReadState, KeyReads};
 use super::local_copies::{LocalCopies, PlannedRequest, RowResult, append_block, append_value};
 use super::rules::REPLY_BYTES_MAX;
 use super::values::{concatenated, fit_one_reply};

@@ -5,18 +5,18 @@
 
 use memring_cluster::now::{Mono, Now};
 use memring_cluster::quorum::Slots;
-use memring_cluster::read::{ReadOp, ReadStep, SeenItem, staying_answers_needed};
-use memring_protocol::entry::{AccessInfo, Entry, Item};
+use memring_cluster::read::{ReadOp, ReadStep, staying_answers_needed};
+use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::Slot;
 use memring_store::{Access, MissReason};
-use smallvec::SmallVec;
 
 use super::ReplyShape;
 use super::candidates::Ranking;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
+use super::key_read::{KeyRead, KeyReadState, KeyReads, NEVER, ReadHit};
 use super::queries::QueryMessages;
 use super::rules::is_only_copy;
 use crate::replica::{self, ReadOptions};
@@ -24,12 +24,6 @@ use crate::state::copies::LastWriter;
 use crate::state::{Counters, Shared, Topology};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
-
-/// The time of a hedge that is not planned.
-pub(super) const NEVER: Mono = Mono(u64::MAX);
-
-/// A key's live item, if any, with its access state on the replica that answered.
-pub(crate) type ReadHit = Option<(Item, AccessInfo)>;
 
 /// The operation that collects the results for the keys of one request.
 #[derive(Debug)]
@@ -48,31 +42,6 @@ pub(crate) struct Gather<M> {
     /// When other replicas were first queried.
     pub(super) started_at: Option<Mono>,
     pub(super) deadline: Mono,
-}
-
-/// The keys of a gather. Most have one key, which needs no allocation.
-pub(crate) type KeyReads = SmallVec<[KeyRead; 1]>;
-
-#[derive(Debug)]
-pub(crate) struct KeyRead {
-    pub(super) key: Key,
-    /// When to query one more replica.
-    pub(super) hedge_at: Mono,
-    pub(super) state: KeyReadState,
-}
-
-#[derive(Debug)]
-pub(crate) enum KeyReadState {
-    /// Waiting for this node's value to be read from disk.
-    Loading,
-    Querying(ReadOp),
-    /// The replicas differ, and the leader is making them agree. Holds what they have shown of the newest item, if any.
-    Repairing(Option<SeenItem>),
-    /// The read has not started, or a write (`gat`) supplies its result.
-    Idle,
-    /// The read has not started, and this replica has failed to confirm it in time, so it is queried last.
-    Avoiding(Slot),
-    Done(ReadHit),
 }
 
 /// What the gather must do about a key whose read has advanced.
@@ -367,29 +336,5 @@ impl<'a> KeyReader<'a> {
     #[inline(always)]
     fn ranking(&self) -> Ranking<'a> {
         Ranking { shared: self.shared, topology: self.topology, worker: self.worker, now: self.now.mono }
-    }
-}
-
-impl KeyReadState {
-    /// Takes the item that the read has found. A read that has not ended has none.
-    #[inline(always)]
-    pub(super) fn take_hit(&mut self) -> ReadHit {
-        match self {
-            Self::Done(found) => found.take(),
-            _ => None,
-        }
-    }
-}
-
-impl KeyRead {
-    pub(crate) fn of(key: Key) -> Self {
-        Self { key, hedge_at: NEVER, state: KeyReadState::Idle }
-    }
-
-    pub(super) fn found(&self) -> Option<&(Item, AccessInfo)> {
-        match &self.state {
-            KeyReadState::Done(found) => found.as_ref(),
-            _ => None,
-        }
     }
 }

@@ -47,8 +47,8 @@ use memring_protocol::text::Keys;
 use memring_store::PREFETCH_KEYS_MAX;
 
 use super::Reads;
-use super::gather::KeyRead;
 use super::held_gets::GetRequest;
+use super::key_read::KeyRead;
 use super::rules::{KEY_IS_LEGAL, is_observed, is_only_copy};
 use super::values::{fit_one_reply, reads_of};
 use crate::effect::Ticket;

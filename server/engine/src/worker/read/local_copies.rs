@@ -13,7 +13,7 @@ use memring_store::ItemView;
 use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, LocalCopy};
-use super::gather::KeyRead;
+use super::key_read::KeyRead;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 

@@ -6,7 +6,7 @@ use memring_protocol::estimate::ReadCounts;
 use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
-use super::gather::{KeyRead, KeyReads};
+use super::key_read::{KeyRead, KeyReads};
 use super::rules::{KEY_IS_LEGAL, REPLY_BYTES_MAX, count_answered_key};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;

@@ -5,8 +5,9 @@ use std::time::Duration;
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::version::Slot;
 
-use super::gather::{KeyReadState, KeyReader, NEVER, NextStep};
+use super::gather::{KeyReader, NextStep};
 use super::hedging::HEDGE_AFTER_MAX;
+use super::key_read::{KeyReadState, NEVER};
 use super::{READ_TIMEOUT, Reads};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
