@@ -124,6 +124,7 @@ impl PartitionRoles {
     }
 
     /// The term that this node leads, as far as it knows. The store refuses its writes if it is over.
+    #[inline]
     pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
         let ballot = Ballot(self.writes[partition.index()].ballot.load(Ordering::Acquire));
         let digests_match = self.writes[partition.index()].digests_match.load(Ordering::Acquire);

@@ -35,6 +35,7 @@ impl DetailStats {
         self.on.load(Ordering::Relaxed)
     }
 
+    #[inline]
     pub(crate) fn note_store(&self, key: &[u8]) {
         if self.is_on() {
             count(&mut self.prefixes.lock(), key, |counts| counts.sets += 1);

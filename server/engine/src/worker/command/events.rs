@@ -15,6 +15,7 @@ use crate::worker::runtime::watch::{PriorState, WatchedStore, class};
 use crate::worker::write::{EndedWrite, WriteResult};
 
 /// Emits the events for a finished write. A write in doubt emits none.
+#[inline]
 pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &EndedWrite<WriteParent>) {
     if ctx.shared.telemetry.watched() == WatchKinds::NONE {
         return;

@@ -66,6 +66,7 @@ impl<'a> Context<'a> {
     }
 
     /// A key and its value in owned form. They share one allocation, unless the store may keep that of the value.
+    #[inline]
     pub(crate) fn owned_with_key(&self, key: &[u8], value: &[u8]) -> (Key, Bytes) {
         let legal = "the grammar lets only keys of 1 to 250 bytes pass";
         if self.frame.is_some() || value.len() >= buffer_pool::POOLED_BYTES.start {

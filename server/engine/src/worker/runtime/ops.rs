@@ -42,7 +42,7 @@ impl<T> Ops<T> {
     }
 
     /// Ends an operation and its timer.
-    #[inline]
+    #[inline(always)] // A call would copy the operation once more.
     pub(crate) fn close(&mut self, id: OpId, ctx: &mut Context<'_>) -> Option<T> {
         let Running { op, wake_at } = self.running.remove(slab_key(id))?;
         if let Some(at) = wake_at {

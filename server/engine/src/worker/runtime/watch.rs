@@ -70,6 +70,7 @@ impl Context<'_> {
     }
 
     /// What this node holds of a key before a client's write.
+    #[inline]
     pub(crate) fn prior_state(&self, key: &Key) -> PriorState {
         let watched = self.shared.telemetry.watched();
         let kinds = [WatchKinds::FETCHERS, WatchKinds::MUTATIONS, WatchKinds::DELETIONS];

@@ -527,7 +527,7 @@ impl<P> Writes<P> {
         Some(&write.parent)
     }
 
-    #[inline]
+    #[inline(always)] // A call would copy the write once more.
     fn succeed(&mut self, write: WriteOp<P>, outcome: Outcome) {
         match outcome {
             Outcome::One(outcome) => self.end(write, WriteResult::Done(outcome)),

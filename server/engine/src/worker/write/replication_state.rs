@@ -118,7 +118,7 @@ impl Replication {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn build_replicate(&self, ctx: &Context<'_>, request: &WriteRequest) -> Replicate {
         // Only a client's request restores copies that were evicted.
         let resend = match &self.payload {
