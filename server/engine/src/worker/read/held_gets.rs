@@ -1,4 +1,6 @@
 //! The gets of one key that wait for the end of a loop iteration, so that they can share a comparison.
+//!
+//! That saves about a quarter of the CPU time of pipelined gets at `quorum`, and a few percent without a pipeline.
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef, Token};
