@@ -73,41 +73,57 @@ impl Reloader {
         read.await.map_err(|error| error.to_string())?
     }
 
+    /// Returns the reason if a memory limit must not be tried.
+    fn check_memory_limit(&self, requested: usize, is_default: bool) -> Result<(), String> {
+        // A file that an editor has only half written must not empty the cache.
+        if is_default && requested < self.context.shared.store.limit_bytes() {
+            return Err("the file no longer sets it; set it to evict items".to_owned());
+        }
+
+        let item_bytes_max = self.started.engine.store.item_bytes_max;
+        if requested / 2 < item_bytes_max {
+            return Err(format!("it is less than twice the max-item-size in force, {}", size(item_bytes_max)));
+        }
+        Ok(())
+    }
+
+    /// Returns the reason if the store keeps its size.
+    fn resize_store(&self, limit_bytes: usize) -> Result<(), String> {
+        if self.context.shared.set_memory_limit(limit_bytes) {
+            return Ok(());
+        }
+
+        if self.started.engine.store.evict {
+            Err("the store cannot shrink so far without a restart".to_owned())
+        } else {
+            Err("the items do not fit, and evictions are disabled".to_owned())
+        }
+    }
+
     fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut ReloadReport) {
         let current = self.context.shared.store.limit_bytes();
         if requested == self.memory_limit_bytes || requested == current {
             self.memory_limit_bytes = requested;
             return;
         }
-        let size = |bytes: usize| MemoryPortion::Bytes(bytes as u64).to_string();
-        let change = |from, to| [SettingChange { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
+
         // The cgroup (the container's memory limit) caps an increase, but never forces the limit below its current
         // value.
         let allowed = cgroup::memory_limit_max(&self.started).map_or(requested, |max| requested.min(max.max(current)));
-        let refusal = if is_default && requested < current {
-            // A file that an editor has only half written must not empty the cache.
-            Some("the file no longer sets it; set it to evict items".to_owned())
-        } else if requested / 2 < self.started.engine.store.item_bytes_max {
-            Some(format!(
-                "it is less than twice the max-item-size in force, {}",
-                size(self.started.engine.store.item_bytes_max)
-            ))
-        } else if self.context.shared.set_memory_limit(allowed) {
-            None
-        } else if !self.started.engine.store.evict {
-            Some("the items do not fit, and evictions are disabled".to_owned())
-        } else {
-            Some("the store cannot shrink so far without a restart".to_owned())
-        };
-        if let Some(reason) = refusal {
+        let change = |from, to| [SettingChange { name: "memory-limit".to_owned(), from: size(from), to: size(to) }];
+
+        let checked = self.check_memory_limit(requested, is_default);
+        if let Err(reason) = checked.and_then(|()| self.resize_store(allowed)) {
             return report.refused(&change(current, requested), &reason);
         }
+
         if allowed != current {
             report.applied(&change(current, allowed));
         }
         if allowed < requested {
             report.refused(&change(allowed, requested), "the memory limit of the control group allows no more");
         }
+
         self.memory_limit_bytes = allowed;
         let context = Arc::clone(&self.context);
         tokio::task::spawn_local(async move {
@@ -255,4 +271,9 @@ fn limit_changes(old: &[RateLimit], new: &[RateLimit]) -> Vec<SettingChange> {
 fn change<T: PartialEq + ToString>(name: String, old: Option<T>, new: Option<T>, unset: &str) -> Option<SettingChange> {
     let shown = |value: &Option<T>| value.as_ref().map_or_else(|| unset.to_owned(), ToString::to_string);
     (old != new).then(|| SettingChange { name, from: shown(&old), to: shown(&new) })
+}
+
+/// Formats a number of bytes as the option would have it.
+fn size(bytes: usize) -> String {
+    MemoryPortion::Bytes(bytes as u64).to_string()
 }

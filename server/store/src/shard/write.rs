@@ -55,6 +55,9 @@ impl From<WriteError> for ApplyOutcome {
 impl Shard {
     /// Stores an entry if it is newer than the stored one. `fence` is the sender's ballot. If the partition has
     /// promised a higher one, the sender no longer leads and is refused. Otherwise the partition promises `fence`.
+    ///
+    /// The entry was the newest of its key at the stamp `as_of`. That is its own stamp, unless a leader sends it again to
+    /// restore an evicted copy.
     pub(crate) fn apply(
         &mut self,
         ctx: AccessContext,
@@ -69,6 +72,8 @@ impl Shard {
             return ApplyOutcome::Fenced(promised);
         }
 
+        // `current` is this key's record. `stored` is the version that holds the key's token, which may also be that of
+        // a witness record, or of another key with the same token.
         let located = self.entries.locate(key);
         let current = located.addr().map(|addr| StoredRecord { addr, version: self.entries.version(addr) });
         let stored = match located {
@@ -81,11 +86,13 @@ impl Shard {
         }
 
         self.entries.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
-        if current.is_none() && stored.is_some() {
+
+        let may_belong_to_other_key = current.is_none() && stored.is_some();
+        if may_belong_to_other_key {
             self.entries.discard_colliding(key);
         }
 
-        // A leader that only adopts an entry into its term leaves the stamp as it is.
+        // An entry with the same stamp is no use of the item: a new leader has only given it its own ballot.
         if let Some(current) = current.filter(|current| current.version.stamp != entry.version.stamp) {
             self.record_use(current.addr);
         }
@@ -95,7 +102,8 @@ impl Shard {
         let kind = if amends { WriteKind::Amend } else { WriteKind::Replicate };
         match self.put(ctx, key, current, entry, kind) {
             Ok(_) => {
-                if stored.is_none() && as_of != entry.version.stamp {
+                let is_restored = stored.is_none() && as_of != entry.version.stamp;
+                if is_restored {
                     self.on_copy_restored(key, entry.version);
                 }
                 ApplyOutcome::Stored
@@ -111,7 +119,8 @@ impl Shard {
         }
     }
 
-    /// Keeps an evicted entry that a leader has sent again from counting twice in its partition's history.
+    /// Keeps an evicted entry that a leader has sent again from counting twice in the digest of all versions that
+    /// its partition has had.
     #[cold]
     fn on_copy_restored(&mut self, key: &KeyRef<'_>, version: Version) {
         let mark = self.entries.watermarks.eviction_mark(key.partition());

@@ -51,12 +51,14 @@ impl LocalCopies {
         let mut admitted = AdmittedDelta { to, epoch, saved, copies: Vec::new() };
         admitted.copies = queries.iter().map(|(partition, _)| self.served_copy(&admitted, *partition)).collect();
 
+        // If this copy is recovering too, recovery decides what the requester is told.
         let requester = if saved.is_some() { RequesterCopy::SavedOrIsolated } else { RequesterCopy::Empty };
         for copy in admitted.copies.iter_mut().filter(|copy| copy.verdict == Err(Denial::Refused(Refusal::Recovering)))
         {
             copy.verdict = Err(Denial::Refused(self.refuse_fetch(copy.partition, requester)));
         }
 
+        // Without room for another job, the requester asks again later.
         let capacity = if self.jobs.is_full() { Err(Denial::Refused(Refusal::Busy)) } else { Ok(()) };
         let verdicts = admitted.copies.iter().map(|copy| copy.verdict.and(capacity)).collect();
         self.start_job(now, JobWork::Build { queries, verdicts }, JobContext::Build(admitted), calls, effects);
@@ -82,6 +84,7 @@ impl LocalCopies {
         }
     }
 
+    /// Tells recovery that a partition was requested in vain, which may change its state, and returns the refusal.
     fn refuse_fetch(&mut self, partition: Partition, requester: RequesterCopy) -> Refusal {
         self.changed.push(partition);
         self.recovery.refuse_fetch(partition, requester)

@@ -130,7 +130,8 @@ fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome:
         return apply_stamped(ctx, &write.key, mutation, Stamp(*token));
     }
 
-    // An earlier release makes its own stamp.
+    // Otherwise the write has the stamp of its last attempt, unless an earlier release has made one of its own. A delete
+    // that first found nothing has come to this node's copy already.
     let has_attempt_stamp = || {
         is_unordered(write) && ctx.shared.features.supports(ctx.topology, from, Features::ATTEMPT_STAMPS) == Some(true)
     };
