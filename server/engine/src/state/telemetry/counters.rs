@@ -176,7 +176,7 @@ counters! {
     } own "" {
         // This table is closed, because collectd reads only 4,096 bytes of plain `stats`.
 
-        /// Cluster time minus the node's own clock.
+        /// How far the machine's clock is behind the wall clock that the cluster has agreed on.
         ("clock_offset_ms", "memring_clock_offset_seconds")
             = Millis(|node| node.shared.wall_clock.machine_lag_ms());
         /// Ring config version. 0 means no ring.
