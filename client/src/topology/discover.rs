@@ -1,5 +1,6 @@
 //! Discovers the topology by querying one server.
 
+use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use memring_protocol::text::read_ring_text;
@@ -73,7 +74,10 @@ fn parse_node_list(text: &[u8]) -> Vec<String> {
         let mut parts = node.split('|');
         let (host, ip, port) = (parts.next()?, parts.next()?, parts.next()?.parse::<u16>().ok()?);
         let host = if host.is_empty() { ip } else { host };
-        (!host.is_empty()).then(|| format!("{host}:{port}"))
+        match host.parse::<Ipv6Addr>() {
+            Ok(ip) => Some(format!("[{ip}]:{port}")),
+            Err(_) => (!host.is_empty()).then(|| format!("{host}:{port}")),
+        }
     };
     nodes.filter_map(address).collect()
 }
@@ -109,6 +113,7 @@ mod tests {
             ("3\n127.0.0.1|127.0.0.1|11211 [::1]|::1|11213\n", &["127.0.0.1:11211", "[::1]:11213"]),
             ("3\n|10.0.0.1|11211 a|b ||1 a|b|x\n", &["10.0.0.1:11211"]),
             ("3\n\n", &[]),
+            ("3\n|fd00::1|9000", &["[fd00::1]:9000"]),
             ("3", &[]),
             ("", &[]),
         ] {
