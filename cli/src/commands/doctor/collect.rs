@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::{StreamExt, stream};
 use memring_daemon::doctor::{NodeReport, NodeResult, ReportedMember, RingStatus};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -12,6 +13,9 @@ use crate::remote::admin::fetch_status;
 use crate::remote::servers::{self, Servers};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Each probe of a peer port holds a file descriptor.
+const PROBES_AT_ONCE: usize = 64;
 
 /// A node at its connection limit says so at once, in one short line.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,6 +42,8 @@ pub(super) async fn all(servers: &Servers) -> Vec<NodeResult> {
             visits.push(visit);
         }
     }
+
+    probe_peer_ports(&mut visits).await;
     visits
 }
 
@@ -70,11 +76,59 @@ async fn fetch_report(servers: &Servers, server: &str) -> Result<NodeReport, Str
     #[expect(clippy::disallowed_methods, reason = "the clock here is what the node's is compared with")]
     let now = SystemTime::now();
     let received_at_s = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let mut unreachable = Vec::new();
-    for member in status.members.iter().filter(|member| member.state == "alive" && !member.peer.is_empty()) {
-        if !matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(&member.peer)).await, Ok(Ok(_))) {
-            unreachable.push((member.name.clone(), member.peer.clone()));
+    Ok(NodeReport { status, stats, settings, received_at_s, unreachable: Vec::new() })
+}
+
+/// Notes in each report which of its live members' peer ports this host cannot reach. A firewall that drops packets makes
+/// every probe wait for its timeout, so each address is probed once, and many at a time.
+async fn probe_peer_ports(visits: &mut [NodeResult]) {
+    let reports = visits.iter().filter_map(|visit| visit.report.as_ref().ok());
+    let addresses: BTreeSet<String> = reports.flat_map(live_members).map(|member| member.peer.clone()).collect();
+
+    let probes = stream::iter(addresses).map(|address| async move {
+        let is_reachable = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await, Ok(Ok(_)));
+        (address, is_reachable)
+    });
+    let is_reachable: BTreeMap<String, bool> = probes.buffer_unordered(PROBES_AT_ONCE).collect().await;
+
+    for report in visits.iter_mut().filter_map(|visit| visit.report.as_mut().ok()) {
+        let unreachable = live_members(report).filter(|member| !is_reachable[&member.peer]);
+        report.unreachable = unreachable.map(|member| (member.name.clone(), member.peer.clone())).collect();
+    }
+}
+
+fn live_members(report: &NodeReport) -> impl Iterator<Item = &ReportedMember> {
+    report.status.members.iter().filter(|member| member.state == "alive" && !member.peer.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_peer_port_is_probed_once_for_all_reports() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+
+        let member = |name: &str, peer: String| ReportedMember {
+            name: name.to_owned(),
+            state: "alive".to_owned(),
+            peer,
+            ..ReportedMember::default()
+        };
+        // Nothing can listen on port 0.
+        let members =
+            vec![member("n1", listener.local_addr().unwrap().to_string()), member("n2", "127.0.0.1:0".into())];
+        let report = NodeReport { status: RingStatus { members, ..RingStatus::default() }, ..NodeReport::default() };
+        let mut visits = vec![NodeResult { server: String::new(), report: Ok(report) }; 3];
+
+        probe_peer_ports(&mut visits).await;
+
+        assert_eq!(listener.incoming().map_while(Result::ok).count(), 1);
+        for visit in visits {
+            assert_eq!(visit.report.unwrap().unreachable, [("n2".to_owned(), "127.0.0.1:0".to_owned())]);
         }
     }
-    Ok(NodeReport { status, stats, settings, received_at_s, unreachable })
 }
