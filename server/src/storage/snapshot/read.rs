@@ -205,6 +205,7 @@ impl<'a> SnapshotReader<'a> {
             order.reverse();
         }
 
+        shared.store.restarts().expect_bytes(length);
         if let Some(items) = index.items {
             let all: Vec<_> = Partition::all().collect();
             let partitions = match &loader {

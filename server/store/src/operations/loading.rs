@@ -2,7 +2,7 @@
 //!
 //! An item first takes only memory that is free, in any shard. When there is none left, the shards free some in the
 //! ways that lose nothing: they return their unused budget, and then pack their values. Next they drop spare copies.
-//! Only after that does an item evict others or, with eviction off, use up the reserve.
+//! Only after that does an item evict others or, with eviction off, use up the reserve and exceed the limit a little.
 
 use std::sync::Arc;
 
@@ -15,6 +15,10 @@ use crate::change::ApplyOutcome;
 use crate::replication::KeeperRanks;
 use crate::shard::AccessState;
 
+/// With eviction off, saved items may exceed the limit by the limit divided by this. Releases before 0.3.0 filled their
+/// memory without a reserve, and some items took a few bytes less there.
+const EXCESS_DIVISOR: usize = 32;
+
 /// How far the shards have gone to free memory for saved items.
 #[derive(Default)]
 pub(crate) struct LoadProgress {
@@ -24,6 +28,8 @@ pub(crate) struct LoadProgress {
     drops: usize,
     /// Whether no shard can free more memory.
     is_full: bool,
+    /// Whether the items that still do not fit may exceed the limit.
+    may_exceed_limit: bool,
 }
 
 impl Restarts<'_> {
@@ -33,6 +39,16 @@ impl Restarts<'_> {
         for shard in &self.store.shards {
             shard.lock().set_saved_ranks(Arc::clone(&ranks));
         }
+    }
+
+    /// Announces the size of the saved items. With eviction off, they may exceed the limit a little if they are about as
+    /// large as it. Much larger ones come from a run with more memory, and the limit holds.
+    pub fn expect_bytes(self, bytes: u64) {
+        let limit_bytes = self.store.limit_bytes();
+        let could_fit = bytes <= (limit_bytes + limit_bytes / EXCESS_DIVISOR) as u64;
+        let evicts = self.store.shards[0].lock().memory().evicts();
+
+        self.store.loading.lock().may_exceed_limit = could_fit && !evicts;
     }
 
     /// Stores an item that an earlier run exported, unless the key has a newer entry.
@@ -51,6 +67,12 @@ impl Restarts<'_> {
                 return outcome;
             }
             progress.is_full = !self.free_memory(now, &mut progress);
+        }
+
+        if progress.may_exceed_limit
+            && let Some(outcome) = self.with_raised_limit(try_inherit)
+        {
+            return outcome;
         }
         drop(progress);
 
@@ -86,6 +108,18 @@ impl Restarts<'_> {
             note(item, self.inherit(now, &item.key, &item.entry, item.access));
         }
         refused
+    }
+
+    /// What `work` takes beyond the limit stays an excess, as after a lowered limit: freed memory pays it off first. So
+    /// repeated calls share one allowance. Only one thread at a time may call this.
+    fn with_raised_limit<R>(self, work: impl FnOnce() -> R) -> R {
+        let account = &self.store.account;
+        let limit_bytes = account.limit_bytes();
+
+        account.set_limit(limit_bytes + limit_bytes / EXCESS_DIVISOR);
+        let result = work();
+        account.set_limit(limit_bytes);
+        result
     }
 
     fn release_budgets(self) {

@@ -92,6 +92,10 @@ impl ShardMemory {
         &self.budget
     }
 
+    pub(crate) fn evicts(&self) -> bool {
+        self.evicts
+    }
+
     /// Returns the shard's equal share of the limit.
     #[inline(always)]
     pub(crate) fn share(&self) -> usize {

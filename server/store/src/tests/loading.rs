@@ -189,6 +189,41 @@ fn without_eviction_all_packed_values_can_be_written_again() {
 }
 
 #[test]
+fn without_eviction_saved_items_exceed_the_limit_a_little_if_all_could_fit() {
+    let key_of = |number: usize| key(&number.to_string());
+    let load_until_full = |saved_bytes: usize| {
+        let store = Store::new(config(false));
+        store.restarts().expect_bytes(saved_bytes as u64);
+
+        let load = |number: &usize| {
+            let (key, entry) = (key_of(*number), entry(*number, 3000, 0));
+            store.restarts().inherit(at(0), &(&key).into(), &(&entry).into(), AccessState::default())
+        };
+        let count = (0..).take_while(|number| load(number) == ApplyOutcome::Stored).count();
+        (store, count)
+    };
+
+    let (smaller, count_within_limit) = load_until_full(2 * MEMORY);
+    check_sound(&smaller, at(0));
+
+    let (store, count) = load_until_full(MEMORY);
+    assert!(count > count_within_limit * 102 / 100, "{count} and {count_within_limit} items");
+    assert!(store.stats().used_bytes as usize <= MEMORY + MEMORY / 32);
+    assert_eq!(store.limit_bytes(), MEMORY);
+
+    // Such a store can still delete, and then takes new items without losing others.
+    for number in 0..count / 4 {
+        let tombstone = Entry { version: version_at(at(1)), body: Body::Tombstone };
+        assert_eq!(store.apply(at(1), &key_of(number), None, &tombstone), ApplyOutcome::Stored, "{number}");
+    }
+
+    let write = |number: &usize| store.apply(at(2), &key_of(*number), None, &entry(*number, 3000, 2));
+    assert!((count..).take_while(|number| write(number) == ApplyOutcome::Stored).count() > count / 10);
+    assert!((count / 4..count).all(|number| store.peek(at(2), &key_of(number)).is_some()));
+    assert!(store.stats().used_bytes as usize <= MEMORY + MEMORY / 32);
+}
+
+#[test]
 fn without_eviction_values_take_no_more_memory_than_in_the_log() {
     let bytes_held = |value_len| full_store(config(false), &[value_len]).stats().bytes;
 
