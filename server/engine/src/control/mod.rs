@@ -56,7 +56,7 @@ use memring_cluster::restart::ClusterRestart;
 use memring_cluster::ring::{ConsensusConfig, RingConsensus};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::gossip::NodeId;
-use memring_protocol::ring::Share;
+use memring_protocol::ring::{RingId, Share};
 use memring_store::STEP_ENTRIES;
 use memring_store::disk::{DiskRead, LoadOutcome};
 
@@ -102,6 +102,8 @@ pub struct Control {
     /// its items, and only until that node is a member.
     restart: Option<ClusterRestart>,
     runs: KnownRuns,
+    /// The last ring whose config has had no other member than this node, even if that config was never adopted.
+    alone_in: Option<RingId>,
     rings: RingChanges,
     calls: ControlCalls,
     reports: ReportQueue,
@@ -194,6 +196,7 @@ impl Control {
             is_resting: false,
             members_changed: true,
             is_halted: false,
+            alone_in: None,
             saves_hints: false,
             shared,
         }

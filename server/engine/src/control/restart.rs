@@ -9,7 +9,7 @@ use memring_cluster::stop_time::StopTime;
 use memring_messages::{Request, RunQuery, RunReport, SeenMembers};
 use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, NodeStatus};
-use memring_protocol::ring::{MemberState, NodeName};
+use memring_protocol::ring::{MemberState, MemberStatus, NodeName, RingConfig};
 
 use super::Control;
 use super::calls::CallKind;
@@ -127,10 +127,17 @@ impl Control {
         self.copies.check_saved(layout);
 
         // Items that this node saved while it was a ring of one are valid only if it is still alone.
-        let is_alone = matches!(&layout.config.members[..], [only] if only.name == self.shared.settings().name);
+        let is_alone = self.has_served_alone(&layout.config);
         if !self.shared.persistence().keep_restored(is_alone, time_fault) {
             Partition::all().for_each(|partition| self.copies.begin_clearing(partition));
         }
+    }
+
+    /// Whether no other node can have served in this ring. While the config of a new ring of one waits for cluster time,
+    /// the next one may admit a node, which has yet to copy from this one.
+    fn has_served_alone(&self, config: &RingConfig) -> bool {
+        let mut others = config.members.iter().filter(|member| member.name != self.shared.settings().name);
+        self.alone_in == Some(config.ring_id) && others.all(|member| member.standing == MemberStatus::Joining)
     }
 
     /// Sends the queries that are due, and tells the consensus who may found a ring.
@@ -196,5 +203,47 @@ impl Control {
             let query = RunQuery { name: settings.name.clone(), generation: settings.generation };
             self.calls.send(now, peer, CallKind::LastStop(name), Request::LastRun(Box::new(query)), effects);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use memring_cluster::now::{Mono, Now, TIME_UNKNOWN};
+    use memring_protocol::entry::UnixMillis;
+    use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
+    use memring_protocol::version::Slot;
+
+    use crate::control::Control;
+    use crate::state::{Settings, Shared};
+
+    fn ring(id: u64, standings: &[MemberStatus]) -> RingConfig {
+        let member = |(number, standing): (u16, &MemberStatus)| RingMember {
+            name: NodeName::new(&format!("n{number}")).expect("a legal name"),
+            slot: Slot::new(number).expect("a legal slot"),
+            share: Share { zone: String::new(), weight: 100 },
+            standing: standing.clone(),
+        };
+
+        let members = (0..).zip(standings).map(member).collect();
+        let epoch = Epoch(standings.len() as u64);
+        RingConfig { ring_id: RingId(id), epoch, cluster: String::new(), replicas: 1, vnodes: 4, members }
+    }
+
+    #[test]
+    fn a_founder_is_still_alone_if_a_node_joins_before_its_first_config_is_adopted() {
+        use MemberStatus::{Active, Joining};
+
+        let founded = ring(1, &[Active]);
+        let shared = Shared::new(Settings { joining: true, ..Settings::single_node(founded.members[0].name.clone()) });
+        let mut control = Control::starting_at(shared, Mono(0), UnixMillis(4_000_000_000_000));
+        assert!(!control.has_served_alone(&ring(1, &[Active, Joining])), "an earlier run may have served in it");
+
+        control.adopt_when_synchronized(Now { mono: Mono(0), cluster: TIME_UNKNOWN }, Arc::new(founded.clone()));
+        assert!(control.has_served_alone(&founded));
+        assert!(control.has_served_alone(&ring(1, &[Active, Joining])));
+        assert!(!control.has_served_alone(&ring(1, &[Active, Active])));
+        assert!(!control.has_served_alone(&ring(2, &[Active, Joining])));
     }
 }

@@ -100,6 +100,10 @@ impl Control {
 
     /// Adopts a config at once if this node knows the cluster time, and otherwise holds it back until it does.
     pub(super) fn adopt_when_synchronized(&mut self, now: Now, config: Arc<RingConfig>) {
+        if matches!(&config.members[..], [only] if only.name == self.shared.settings().name) {
+            self.alone_in = Some(config.ring_id);
+        }
+
         self.time.hold_config(now, config);
         self.adopt_held(now);
     }
