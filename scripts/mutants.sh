@@ -135,8 +135,8 @@ mutant evicted_is_absent evictions/a_quorum_read_finds server/engine/src/worker/
   'held.eviction_mark() == EvictionMark::NONE ||' \
   'true ||'
 mutant not_found_without_tombstone evictions/a_write_finds server/engine/src/worker/write/apply.rs \
-  'let drops_unproven = change' \
-  'let drops_unproven = false && change'
+  'if certainty.must_stay_absent(&self.request.mutations) {' \
+  'if false {'
 mutant write_in_flight_unnoticed evictions/a_write_in_flight server/engine/src/worker/write/leader.rs \
   'let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
   'if is_only_copy { ctx.shared.roles.end_change(&write.request.key); } let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
@@ -690,7 +690,7 @@ mutant unverified_writer_passed_over partial_failures/at_level_one_a_survivor se
   'if false && is_incomplete && self.has_just_written(key, from) {'
 
 # Eviction that does not see what is in use.
-mutant failed_add_is_no_use uses/every_kind server/engine/src/worker/write/apply.rs \
+mutant failed_add_is_no_use uses/every_kind server/engine/src/worker/write/commands.rs \
   'held.note_use();' \
   ''
 mutant failed_add_unseen_by_replicas uses/every_kind server/engine/src/replica/mod.rs \
@@ -866,8 +866,8 @@ mutant lost_write_repeated retries/a_retried_delete server/engine/src/worker/wri
   'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds server/engine/src/worker/write/apply.rs \
-  'change == KeyChange::Keep && may_have_attempt' \
-  'change == KeyChange::Keep && may_have_attempt && request.retry.is_none()'
+  'may_have_attempt.then_some(' \
+  'false.then_some('
 mutant voided_set_in_seeds sim server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'

@@ -1,21 +1,23 @@
 //! Applies a write to the leader's store, under the shard's lock, and gives the change a [`Version`] of its [`Term`].
 //! `unordered.rs` has the writes that need no leader.
 //!
-//! In this file `held` is the key's entry in the local store.
+//! In this file `held` is the key's entry in the local store. `base` is the entry that the commands run on: the newest one
+//! of any replica, if it is proven and they need it.
 
-use memring_cluster::batch::{Batch, BatchEffect, Step};
-use memring_cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
+use memring_cluster::mutation::{KeyChange, is_blind, is_unordered_at_one};
 use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
-use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
-use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation};
+use memring_protocol::entry::{Body, Entry};
+use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Stamp, Version};
 use memring_store::EntryChange::{self, Keep};
-use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
+use memring_store::{CurrentEntry, UpdateOutcome};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
+use super::commands::{WriteEffect, run_batch, run_one};
 use super::lineage_query::FetchedLineage;
 use super::outcome::{BATCH_DECLINED, Outcome};
 use super::retry::{Resolution, RetriedWrite};
+use super::versioning::{KeyUpdate, build_update, next_stamp};
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 
@@ -101,18 +103,32 @@ struct OrderedWrite<'a, 'ctx> {
     term: Term,
 }
 
-/// What the commands of a write do to their key.
-struct WriteEffect {
-    outcome: Outcome,
-    change: KeyChange,
-    /// Whether a new value contains all of the old one.
-    has_old_value: bool,
-    /// The stamp that a new version must get, because cas tokens depend on it.
-    reserved_stamp: Option<Stamp>,
+/// What the leader knows about the key before the write.
+struct PriorState<'a> {
+    findings: Findings<'a>,
+    /// The version that the write follows.
+    parent: Parent,
+}
+
+impl PriorState<'_> {
+    /// A new stamp must be above every version that was found, even an unproven one.
+    #[inline]
+    fn newest_stamp(&self, held: &CurrentEntry<'_>) -> Stamp {
+        held.version().max(self.findings.newest_elsewhere).unwrap_or_default().stamp
+    }
+}
+
+/// Why a write that has found no item stores a tombstone, although its command changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AbsenceReason {
+    /// A copy that could not be proven to be the newest must not return.
+    UnprovenCopy,
+    /// A replica that has not answered may hold an earlier attempt of this write.
+    EarlierAttempt,
 }
 
 impl<'a> OrderedWrite<'a, '_> {
-    /// Finds the entry that the write builds on, and runs the command on it.
+    /// Finds the entry that the write builds on, runs the commands on it, and decides what to store.
     #[inline]
     fn decide(&self, held: &CurrentEntry<'_>) -> (EntryChange<'a>, ApplyResult) {
         let Self { ctx, request, term, .. } = *self;
@@ -122,43 +138,70 @@ impl<'a> OrderedWrite<'a, '_> {
             return (Keep, ApplyResult::Deposed);
         }
 
-        // If the leader lacks the key, only the other replicas' marks show whether they have evicted an earlier attempt.
         let is_retry = request.retry.is_some();
-        let needs_marks = is_retry && held.version().is_none();
-
         let ignores_old = request.mutations.one().is_some_and(is_blind) && !is_retry;
-        let (findings, parent) = if ignores_old || (knows_newest(ctx, &request.key, held, term) && !needs_marks) {
-            (Findings::LOCAL, local_parent(ctx, &request.key, held, term))
-        } else if let Some(lookup) = self.lookup
-            && lookup.ballot == term.ballot
-            && !lookup.is_outdated(ctx, &request.key)
-            && !lookup.is_worth_repeating(ctx, &request.key, held)
+        let Some(prior) = self.prior_state(held, ignores_old) else { return (Keep, ApplyResult::NeedsLookup) };
+
+        let uses_old = prior.findings.certainty == Certainty::Newest && !ignores_old;
+        if uses_old
+            && held.is_on_disk_only()
+            && let Some(result) = self.result_without_value()
         {
-            let findings = lookup.findings(ctx, &request.key, held);
-            let parent = lookup.parent(held, &findings);
-            (findings, parent)
-        } else {
-            return (Keep, ApplyResult::NeedsLookup);
-        };
-
-        let uses_old = findings.certainty == Certainty::Newest && !ignores_old;
-        if uses_old && held.is_on_disk_only() {
-            match &request.mutations {
-                // By itself, a touch leaves the value on disk.
-                Mutations::Batch(mutations) if matches!(mutations[0], Mutation::Touch(_)) && !is_retry => {
-                    return (Keep, declined_batch());
-                }
-                // A plain set or delete does not need the old value, and neither do the commands after it.
-                mutations if is_unordered_at_one(&mutations.all()[0]) => {}
-                _ => return (Keep, ApplyResult::OnDisk),
-            }
+            return (Keep, result);
         }
+        let base = if uses_old { newer_of(held.entry(), prior.findings.better_entry.cloned()) } else { None };
 
-        let base = if uses_old { newer_of(held.entry(), findings.better_entry.cloned()) } else { None };
-        if is_retry && let Some(decided) = self.decide_retry(held, base.as_ref(), &findings, parent) {
+        if is_retry && let Some(decided) = self.decide_retry(held, base.as_ref(), &prior) {
             return decided;
         }
-        self.run_mutation(held, base, &findings, parent)
+
+        let item = base.as_ref().and_then(|entry| entry.live_item(ctx.cluster_time()));
+        let effect = match &request.mutations {
+            Mutations::One(mutation) => Some(run_one(ctx, request, held, mutation, item)),
+            Mutations::Batch(mutations) => run_batch(ctx, request, held, mutations, item, prior.newest_stamp(held)),
+        };
+
+        match effect {
+            Some(effect) => self.decide_effect(held, base, &prior, effect),
+            None => (Keep, declined_batch()),
+        }
+    }
+
+    /// Returns what is known from the local store or from the write's lookup, or `None` if a new lookup is needed.
+    #[inline]
+    fn prior_state(&self, held: &CurrentEntry<'_>, ignores_old: bool) -> Option<PriorState<'a>> {
+        let Self { ctx, request, term, .. } = *self;
+        let key = &request.key;
+
+        // If the leader lacks the key, only the other replicas' marks show whether they have evicted an earlier attempt.
+        let needs_marks = request.retry.is_some() && held.version().is_none();
+        if ignores_old || (knows_newest(ctx, key, held, term) && !needs_marks) {
+            return Some(PriorState { findings: Findings::LOCAL, parent: local_parent(ctx, key, held, term) });
+        }
+
+        let lookup = self.lookup.filter(|lookup| lookup.ballot == term.ballot)?;
+        if lookup.is_outdated(ctx, key) || lookup.is_worth_repeating(ctx, key, held) {
+            return None;
+        }
+
+        let findings = lookup.findings(ctx, key, held);
+        Some(PriorState { parent: lookup.parent(held, &findings), findings })
+    }
+
+    /// Returns how the write ends if the old value is only on disk, or `None` if it does not need that value.
+    #[cold]
+    fn result_without_value(&self) -> Option<ApplyResult> {
+        match &self.request.mutations {
+            // By itself, a touch leaves the value on disk.
+            Mutations::Batch(mutations)
+                if matches!(mutations[0], Mutation::Touch(_)) && self.request.retry.is_none() =>
+            {
+                Some(declined_batch())
+            }
+            // A plain set or delete does not need the old value, and neither do the commands after it.
+            mutations if is_unordered_at_one(&mutations.all()[0]) => None,
+            _ => Some(ApplyResult::OnDisk),
+        }
     }
 
     /// Returns `None` if no earlier attempt has had an effect, so that the command must run.
@@ -167,12 +210,11 @@ impl<'a> OrderedWrite<'a, '_> {
         &self,
         held: &CurrentEntry<'_>,
         base: Option<&Entry>,
-        findings: &Findings<'_>,
-        parent: Parent,
+        prior: &PriorState<'_>,
     ) -> Option<(EntryChange<'a>, ApplyResult)> {
         let Self { ctx, request, fetched, term, .. } = *self;
         let item = base.and_then(|entry| entry.live_item(ctx.cluster_time()));
-        let retried = RetriedWrite { request, ballot: term.ballot, held, newest: parent, item, fetched };
+        let retried = RetriedWrite { request, ballot: term.ballot, held, newest: prior.parent, item, fetched };
 
         let outcome = match retried.resolve(ctx) {
             Resolution::Run => return None,
@@ -190,70 +232,41 @@ impl<'a> OrderedWrite<'a, '_> {
 
         // The key is absent, and a late copy of the earlier attempt must not change that.
         ctx.shared.roles.begin_change(&request.key);
-        let lineage = Lineage { write: WriteId::NONE, parent };
-        let entry = Entry { version: self.next_version(held, findings, lineage), body: Body::Tombstone };
+        let lineage = Lineage { write: WriteId::NONE, parent: prior.parent };
+        let entry = Entry { version: self.next_version(held, prior, lineage, None), body: Body::Tombstone };
         let changed = ChangedEntry { entry: entry.clone(), base: None, lineage: Some(lineage) };
         Some((EntryChange::Put(entry), ApplyResult::Changed(outcome, changed)))
     }
 
-    /// Returns the version for a change, and records its lineage.
+    /// Gives the effect of the commands a version of this term, if the key must change.
     #[inline]
-    fn next_version(&self, held: &CurrentEntry<'_>, findings: &Findings<'_>, lineage: Lineage) -> Version {
-        let floor = newest_stamp(held, findings);
-        Version { ballot: self.term.ballot, stamp: next_stamp(self.ctx, self.request, floor, Some(lineage)) }
-    }
-
-    /// Runs the command on `base`, and gives the change, if there is one, a version of this term.
-    #[inline]
-    fn run_mutation(
+    fn decide_effect(
         &self,
         held: &CurrentEntry<'_>,
         base: Option<Entry>,
-        findings: &Findings<'_>,
-        parent: Parent,
+        prior: &PriorState<'_>,
+        effect: WriteEffect,
     ) -> (EntryChange<'a>, ApplyResult) {
         let Self { ctx, request, .. } = *self;
-        let certainty = findings.certainty;
+        let WriteEffect { outcome, change, has_old_value, reserved_stamp } = effect;
+        let certainty = prior.findings.certainty;
         debug_assert!(base.is_none() || certainty == Certainty::Newest, "a write builds only on a proven version");
 
-        let item = base.as_ref().and_then(|entry| entry.live_item(ctx.cluster_time()));
-        let effect = match &request.mutations {
-            Mutations::One(mutation) => Some(self.run_one(held, mutation, item)),
-            Mutations::Batch(mutations) => self.run_batch(held, mutations, item, findings),
-        };
-        let Some(WriteEffect { outcome, change, has_old_value, reserved_stamp }) = effect else {
-            return (Keep, declined_batch());
-        };
+        // Keeping a key absent is no effect of the command, so its tombstone does not carry the write's id.
+        let absence = if change == KeyChange::Keep { self.absence_reason(certainty, base.as_ref()) } else { None };
+        let (change, write) = if absence.is_some() { (KeyChange::Delete, WriteId::NONE) } else { (change, request.id) };
+        let lineage = Lineage { write, parent: prior.parent };
 
-        let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutations);
-        if drops_unproven && held.version().or(findings.newest_elsewhere).is_some() {
-            ctx.counters.unproven_dropped.increment();
-        }
-
-        // A replica that has not answered may hold an earlier attempt, and only a newer version keeps that from returning.
-        let may_have_attempt = request.retry.is_some() && base.is_none() && certainty == Certainty::Newest;
-        let stays_absent = drops_unproven || (change == KeyChange::Keep && may_have_attempt);
-
-        let change = if stays_absent { KeyChange::Delete } else { change };
         let counts_as_read = change == KeyChange::MarkRead;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             ctx.shared.roles.begin_change(&request.key);
         }
 
-        // Keeping a key absent is no effect of the command.
-        let lineage = Lineage { write: if stays_absent { WriteId::NONE } else { request.id }, parent };
-        let next_version = || match reserved_stamp {
-            Some(stamp) => {
-                ctx.shared.lineage.record(request.key.digest().token(), stamp, lineage);
-                Version { ballot: self.term.ballot, stamp }
-            }
-            None => self.next_version(held, findings, lineage),
-        };
-
+        let next_version = || self.next_version(held, prior, lineage, reserved_stamp);
         match build_update(request.mutations.one(), outcome, change, next_version) {
             KeyUpdate::New { outcome, change, entry } => {
-                if drops_unproven {
-                    ctx.shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
+                if absence == Some(AbsenceReason::UnprovenCopy) {
+                    self.count_unproven(held, prior, entry.version.stamp);
                 }
 
                 let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
@@ -275,51 +288,42 @@ impl<'a> OrderedWrite<'a, '_> {
     }
 
     #[inline]
-    fn run_one(&self, held: &CurrentEntry<'_>, mutation: &Mutation, item: Option<&Item>) -> WriteEffect {
-        let Self { ctx, request, .. } = *self;
-        // The outcome of a plain set does not describe the old item.
-        let access = if is_blind(mutation) { AccessInfo::default() } else { held.seen() };
-        let (outcome, change) = mutate(mutation, item, access, value_bytes_max(ctx, request));
-        ctx.tally.count_ordered(request.key.len(), mutation, item.map(|item| item.value.len()), &outcome);
-        note_interest(held, mutation, item.is_some(), &outcome);
+    fn absence_reason(&self, certainty: Certainty, base: Option<&Entry>) -> Option<AbsenceReason> {
+        if certainty.must_stay_absent(&self.request.mutations) {
+            return Some(AbsenceReason::UnprovenCopy);
+        }
 
-        let has_old_value = item.is_some() && keeps_value(mutation);
-        WriteEffect { outcome: Outcome::One(outcome), change, has_old_value, reserved_stamp: None }
+        let may_have_attempt = self.request.retry.is_some() && base.is_none() && certainty == Certainty::Newest;
+        may_have_attempt.then_some(AbsenceReason::EarlierAttempt)
     }
 
-    /// Returns `None` if the values are too large for a batch.
-    #[inline(never)]
-    fn run_batch(
+    /// Records that the tombstone with this stamp replaces whatever unproven copies the key has.
+    #[cold]
+    fn count_unproven(&self, held: &CurrentEntry<'_>, prior: &PriorState<'_>, stamp: Stamp) {
+        if held.version().or(prior.findings.newest_elsewhere).is_some() {
+            self.ctx.counters.unproven_dropped.increment();
+        }
+        self.ctx.shared.telemetry.dropped_keys.note(&self.request.key, stamp);
+    }
+
+    /// Returns the version for a change, and records its lineage.
+    #[inline]
+    fn next_version(
         &self,
         held: &CurrentEntry<'_>,
-        mutations: &[Mutation],
-        item: Option<&Item>,
-        findings: &Findings<'_>,
-    ) -> Option<WriteEffect> {
-        let Self { ctx, request, .. } = *self;
-        let now = ctx.cluster_time();
-        let me = ctx.topology.me().expect("only members order writes");
-
-        let floor = newest_stamp(held, findings).max(request.id.0);
-        let stamp = ctx.shared.clock.reserve(now, me, floor, mutations.len());
-        let batch = Batch {
-            mutations,
-            stamp,
-            now,
-            value_bytes_max: value_bytes_max(ctx, request),
-            returns_values: request.wants_value,
+        prior: &PriorState<'_>,
+        lineage: Lineage,
+        reserved_stamp: Option<Stamp>,
+    ) -> Version {
+        let Self { ctx, request, term, .. } = *self;
+        let stamp = match reserved_stamp {
+            Some(stamp) => {
+                ctx.shared.lineage.record(request.key.digest().token(), stamp, lineage);
+                stamp
+            }
+            None => next_stamp(ctx, request, prior.newest_stamp(held), Some(lineage)),
         };
-        let BatchEffect { steps, change, has_old_value } = batch.apply(item, held.seen())?;
-
-        // Eviction must know what was there before the batch, which only its first command has seen.
-        note_interest(held, &mutations[0], item.is_some(), &steps[0].outcome);
-
-        let mut outcomes = Vec::with_capacity(steps.len());
-        for (mutation, Step { outcome, old_len }) in mutations.iter().zip(steps) {
-            ctx.tally.count_ordered(request.key.len(), mutation, old_len, &outcome);
-            outcomes.push(Some(outcome));
-        }
-        Some(WriteEffect { outcome: Outcome::Batch(outcomes), change, has_old_value, reserved_stamp: Some(stamp) })
+        Version { ballot: term.ballot, stamp }
     }
 
     /// Gives an unchanged entry this term's ballot. It then replaces older entries on the other replicas, and later
@@ -359,120 +363,6 @@ impl<'a> OrderedWrite<'a, '_> {
 
 fn declined_batch() -> ApplyResult {
     ApplyResult::Unchanged(Outcome::One(BATCH_DECLINED), None)
-}
-
-/// Returns the outcome and the entry that the leader has made of a plain set with this version.
-pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(MutationOutcome, Entry)> {
-    let (outcome, change) = mutate(mutation, None, AccessInfo::default(), usize::MAX);
-    let KeyChange::Put(put) = change else { return None };
-
-    let item = item_with_stamp(put, version.stamp);
-    Some((with_token(outcome, item.cas), Entry { version, body: Body::Item(item) }))
-}
-
-/// Tells eviction what a command shows about its key, beyond the uses that reads and changes count by themselves.
-#[inline(always)]
-fn note_interest(held: &CurrentEntry<'_>, mutation: &Mutation, has_item: bool, outcome: &MutationOutcome) {
-    if has_item {
-        if matches!(outcome, MutationOutcome::NotStored | MutationOutcome::Exists | MutationOutcome::NonNumeric) {
-            held.note_use();
-        }
-        return;
-    }
-
-    match mutation {
-        _ if is_blind(mutation) => {}
-        // A read repair follows a read, which has counted its miss.
-        Mutation::Remove(_) | Mutation::Confirm => {}
-        Mutation::Arithmetic(_) => held.note_miss(MissKind::Counter),
-        Mutation::Store(StoreMutation { mode: StoreMode::Add, .. }) => held.note_miss(MissKind::Add),
-        Mutation::Store(_) | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_) => {
-            held.note_miss(MissKind::Read);
-        }
-    }
-}
-
-/// A new stamp must be above every version that was found, even an unproven one.
-#[inline]
-fn newest_stamp(held: &CurrentEntry<'_>, findings: &Findings<'_>) -> Stamp {
-    held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp
-}
-
-pub(super) fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
-    ctx.shared.settings().store.item_bytes_max.saturating_sub(request.key.len())
-}
-
-/// Returns a stamp above `floor` and the write's id, and records its lineage.
-#[inline]
-pub(super) fn next_stamp(ctx: &Context<'_>, request: &WriteRequest, floor: Stamp, lineage: Option<Lineage>) -> Stamp {
-    let me = ctx.topology.me().expect("only members order writes");
-    let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, floor.max(request.id.0));
-    debug_assert!(stamp > floor, "a change gets a later stamp than the version before it");
-
-    if let Some(lineage) = lineage {
-        ctx.shared.lineage.record(request.key.digest().token(), stamp, lineage);
-    }
-    stamp
-}
-
-/// A [`KeyChange`] with its version.
-pub(super) enum KeyUpdate<'a> {
-    /// `change` is for the local store, and `entry` for the other replicas.
-    New { outcome: Outcome, change: EntryChange<'a>, entry: Entry },
-    /// The key needs no new version.
-    Same(Outcome),
-}
-
-/// Gives a change its version. `next_version` advances the clock, so it is called only if the key changes. `mutation`
-/// is `None` for a batch.
-pub(super) fn build_update(
-    mutation: Option<&Mutation>,
-    outcome: Outcome,
-    change: KeyChange,
-    next_version: impl FnOnce() -> Version,
-) -> KeyUpdate<'_> {
-    match change {
-        KeyChange::Keep | KeyChange::MarkRead => KeyUpdate::Same(outcome),
-        KeyChange::Delete => {
-            let entry = Entry { version: next_version(), body: Body::Tombstone };
-            KeyUpdate::New { outcome, change: EntryChange::Put(entry.clone()), entry }
-        }
-        KeyChange::Put(put) => {
-            let version = next_version();
-            let NewItem { stamped, is_update, counts_as_read, .. } = put;
-            let entry = Entry { version, body: Body::Item(item_with_stamp(put, version.stamp)) };
-            let outcome = match outcome {
-                Outcome::One(outcome) if stamped => Outcome::One(with_token(outcome, version.stamp.0)),
-                outcome => outcome,
-            };
-
-            let change = if is_update || counts_as_read {
-                EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
-            } else {
-                borrowing_change(mutation, &entry)
-            };
-            KeyUpdate::New { outcome, change, entry }
-        }
-    }
-}
-
-/// Returns the change that stores the entry. If possible it borrows the value from the mutation, so that a plain set
-/// needs no shared reference to it.
-fn borrowing_change<'a>(mutation: Option<&'a Mutation>, entry: &Entry) -> EntryChange<'a> {
-    match (mutation, &entry.body) {
-        (Some(Mutation::Store(store)), Body::Item(item))
-            if item.value.as_ptr_range() == store.new.value.as_ptr_range() =>
-        {
-            let Item { flags, cas, expiry, marks, .. } = *item;
-            let item = ItemRef { value: ValueRef::Shared(&store.new.value), flags, cas, expiry, marks };
-            EntryChange::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
-        }
-        _ => EntryChange::Put(entry.clone()),
-    }
-}
-
-fn item_with_stamp(put: NewItem, stamp: Stamp) -> Item {
-    if put.stamped { Item { cas: stamp.0, ..put.item } } else { put.item }
 }
 
 fn newer_of(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {

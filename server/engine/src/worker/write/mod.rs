@@ -13,6 +13,7 @@ mod apply;
 mod attempt;
 mod batch;
 mod certainty;
+mod commands;
 mod feed;
 mod flush_sync;
 pub(crate) mod leader;
@@ -32,6 +33,7 @@ mod short;
 mod takeover;
 mod target;
 mod unordered;
+mod versioning;
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -10,8 +10,8 @@ use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Slot, Version};
 use memring_store::ApplyOutcome;
 
-use super::apply::next_stamp;
 use super::leader::{Leader, LeaderWrite, WritePhase};
+use super::versioning::next_stamp;
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;

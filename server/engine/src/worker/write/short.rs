@@ -16,7 +16,7 @@ use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::Version;
 
-use super::apply::entry_of_set;
+use super::versioning::entry_of_set;
 use crate::replica::accept_replicate;
 use crate::state::feed::Record;
 use crate::worker::runtime::context::Context;

@@ -17,8 +17,10 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use memring_store::EntryChange::Keep;
 use memring_store::{CurrentEntry, UpdateOutcome};
 
-use super::apply::{ChangedEntry, KeyUpdate, build_update, next_stamp, value_bytes_max};
+use super::apply::ChangedEntry;
+use super::commands::value_bytes_max;
 use super::outcome::Outcome;
+use super::versioning::{KeyUpdate, build_update, next_stamp};
 use crate::worker::read::is_only_copy;
 use crate::worker::runtime::context::Context;
 
