@@ -235,9 +235,7 @@ impl Shard {
         self.entries.memory.take_touch_reserve(&self.entries.table, addr);
         debug_assert_eq!(self.entries.version(addr), entry.version, "the reused term stands for the new ballot");
 
-        let after =
-            ItemFootprint { size: item_size(key.len(), layout.value_len), bytes: layout.len() as u64, ..before };
-        self.entries.counters.count_overwrite(&self.entries.table, addr, &before, &after);
+        self.entries.counters.count_overwrite(&self.entries.table, addr, &before, &footprint_of(&draft, queue));
         if !amends {
             self.entries.counters.count_new_item();
         }
@@ -345,7 +343,12 @@ impl Shard {
         }
         let addr = self.entries.table.append(ctx, queue, current, draft);
         debug_assert_eq!(self.entries.version(addr), draft.entry.version, "a record has the version of its entry");
-        self.entries.counters.count_insert(&self.entries.table, addr);
+
+        if draft.layout.has_value() {
+            self.entries.counters.count_item(&self.entries.table, addr, &footprint_of(draft, queue));
+        } else {
+            self.entries.counters.count_insert(&self.entries.table, addr);
+        }
         self.entries.memory.take_touch_reserve(&self.entries.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
         addr
@@ -386,6 +389,18 @@ fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> Acc
         // A new value inherits the frequency: how often a key is read predicts more than when it was written.
         Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::fresh(ctx.now) },
         None => AccessHistory::fresh(ctx.now),
+    }
+}
+
+/// Returns what an item with its value in memory adds to the gauges.
+#[inline(always)]
+fn footprint_of(draft: &Draft<'_>, queue: Queue) -> ItemFootprint {
+    let value_len = draft.entry.value_len();
+
+    ItemFootprint {
+        size: item_size(draft.key.len(), value_len),
+        bytes: (draft.layout.head_len + value_len) as u64,
+        small: u64::from(queue.is_small()),
     }
 }
 

@@ -52,6 +52,7 @@ stats_struct! {
 }
 
 /// What an item adds to the gauges.
+#[derive(PartialEq, Eq, Debug)]
 pub(crate) struct ItemFootprint {
     /// The size that determines its class.
     pub(crate) size: usize,

@@ -178,10 +178,18 @@ impl ShardCounters {
     /// Adds a record that was just written to the gauges.
     #[inline]
     pub(crate) fn count_insert(&mut self, table: &RecordTable, addr: Addr) {
-        let Some(footprint) = footprint(table, addr) else { return };
+        if let Some(footprint) = footprint(table, addr) {
+            self.count_item(table, addr, &footprint);
+        }
+    }
+
+    /// Like [`ShardCounters::count_insert`] for an item whose footprint is known, so that it need not be decoded again.
+    #[inline]
+    pub(crate) fn count_item(&mut self, table: &RecordTable, addr: Addr, footprint: &ItemFootprint) {
+        debug_assert_eq!(self::footprint(table, addr).as_ref(), Some(footprint), "a removal subtracts the same");
 
         self.stats.bytes += footprint.bytes;
-        self.classes.add_item(&footprint);
+        self.classes.add_item(footprint);
 
         if self.namespaces.is_some() {
             let on_disk = bytes_on_disk(table, addr);
