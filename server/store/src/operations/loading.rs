@@ -2,7 +2,8 @@
 //!
 //! An item first takes only memory that is free, in any shard. When there is none left, the shards free some in the
 //! ways that lose nothing: they return their unused budget, and then pack their values. Next they drop spare copies.
-//! Only after that does an item evict others or, with eviction off, use up the reserve and exceed the limit a little.
+//! Only after that does an item evict others or, with eviction off, exceed the limit a little and then use up the
+//! reserve.
 
 use std::sync::Arc;
 
