@@ -34,7 +34,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use memring_cluster::now::Mono;
@@ -141,28 +141,48 @@ impl SnapshotFile {
         shared: &Arc<Shared>,
         saved: Option<SavedCopies>,
         deadline: Mono,
+        runner: JobRunner<'_>,
+    ) -> SnapshotContent {
+        match saved {
+            Some(saved) => self.save_copies(Arc::clone(shared), saved, deadline, runner).await,
+            None => self.save_items(Arc::clone(shared), deadline, runner).await,
+        }
+    }
+
+    async fn save_copies(
+        &self,
+        shared: Arc<Shared>,
+        saved: SavedCopies,
+        deadline: Mono,
         mut runner: JobRunner<'_>,
     ) -> SnapshotContent {
-        let (path, shared) = (self.path.clone(), Arc::clone(shared));
-        if let Some(saved) = saved {
-            let (deadline, id) = (deadline.max(runner.clock.mono().after(MEMBER_SAVE_MIN)), Arc::new(OnceLock::new()));
-            let written = Arc::clone(&id);
-            let work = move |job: &FileJob| {
-                written.get_or_init(|| write::write_copies(&path, &shared, saved, job, deadline));
-            };
-            runner.save(work).await;
-            return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
-        }
-        // Without `saved`, only a node that is alone may save. With a disk file, its values are written there instead.
-        let is_in_data_dir = matches!(self.location, SnapshotLocation::InDataDir { .. });
-        let Some(stopped_at) =
-            shared.persistence().stop_time_if_alone(runner.clock.now().cluster).filter(|_| is_in_data_dir)
-        else {
-            runner.save(move |_| drop(std::fs::remove_file(path))).await;
-            return SnapshotContent::Nothing;
+        let path = self.path.clone();
+        let deadline = deadline.max(runner.clock.mono().after(MEMBER_SAVE_MIN));
+
+        let (sender, written) = mpsc::channel();
+        let work = move |job: &FileJob| {
+            if let Some(id) = write::write_copies(&path, &shared, saved, job, deadline) {
+                // Nobody receives it if the stop has given up on this job.
+                let _ = sender.send(id);
+            }
         };
-        runner.save(move |job| write::write_items(&path, &shared, stopped_at, job, deadline)).await;
-        SnapshotContent::Items
+        runner.save(work).await;
+
+        written.try_recv().map_or(SnapshotContent::Nothing, SnapshotContent::Copies)
+    }
+
+    /// Only a node that is alone saves its items this way. With a disk file, its values are written there instead.
+    async fn save_items(&self, shared: Arc<Shared>, deadline: Mono, mut runner: JobRunner<'_>) -> SnapshotContent {
+        let path = self.path.clone();
+        let stopped_at = shared.persistence().stop_time_if_alone(runner.clock.now().cluster);
+
+        if let (Some(stopped_at), SnapshotLocation::InDataDir { .. }) = (stopped_at, self.location) {
+            runner.save(move |job| write::write_items(&path, &shared, stopped_at, job, deadline)).await;
+            SnapshotContent::Items
+        } else {
+            runner.save(move |_| drop(std::fs::remove_file(path))).await;
+            SnapshotContent::Nothing
+        }
     }
 
     /// Restores the last run's items if the snapshot is usable, and removes the file. Returns false if the node must
@@ -174,24 +194,8 @@ impl SnapshotFile {
         mut runner: JobRunner<'_>,
     ) -> io::Result<bool> {
         let (path, location, shared) = (self.path.clone(), self.location, Arc::clone(shared));
-        let work = move |job: &FileJob| {
-            let settings = shared.settings();
-            let id = if let SnapshotLocation::BesideDisk { id } = location { Some(id) } else { None };
-            match SnapshotReader::open(&path, id, &shared, job) {
-                OpenedSnapshot::Readable(reading) => {
-                    threads::run_parallel("snapshot", thread_count(&shared), || reading.work());
-                    reading.finish();
-                }
-                OpenedSnapshot::Missing
-                    if matches!(location, SnapshotLocation::InDataDir { was_used: true }) && !settings.joining =>
-                {
-                    let dir = path.parent().unwrap_or(&path).display();
-                    tracing::info!("{dir} has no saved items; a node saves them at a graceful shutdown (SIGTERM)");
-                }
-                OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
-            }
-        };
-        let result = runner.restore(progress, work).await;
+        let result = runner.restore(progress, move |job| read_snapshot(&path, location, &shared, job)).await;
+
         if matches!(result, Ok(true)) {
             // Discard the file here, on the thread that handles signals, so that no items are lost: a stop before this
             // line leaves the file for the next start, and a later stop saves a new snapshot.
@@ -213,10 +217,30 @@ impl SnapshotFile {
         } else if path.exists() {
             read::remove(path, File::options().write(true).open(path).ok().as_ref());
         }
+
         let remove = move || drop(std::fs::remove_file(discarded));
         if let Err(error) = threads::spawn("snapshot".to_owned(), remove) {
             tracing::warn!("{} stays until the next start: {error}", path.display());
         }
+    }
+}
+
+fn read_snapshot(path: &Path, location: SnapshotLocation, shared: &Shared, job: &FileJob) {
+    let (expected_id, expects_file) = match location {
+        SnapshotLocation::InDataDir { was_used } => (None, was_used && !shared.settings().joining),
+        SnapshotLocation::BesideDisk { id } => (Some(id), false),
+    };
+
+    match SnapshotReader::open(path, expected_id, shared, job) {
+        OpenedSnapshot::Readable(reader) => {
+            threads::run_parallel("snapshot", thread_count(shared), || reader.work());
+            reader.finish();
+        }
+        OpenedSnapshot::Missing if expects_file => {
+            let dir = path.parent().unwrap_or(path).display();
+            tracing::info!("{dir} has no saved items; a node saves them at a graceful shutdown (SIGTERM)");
+        }
+        OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
     }
 }
 
