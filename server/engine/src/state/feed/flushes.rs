@@ -7,7 +7,7 @@ use memring_protocol::text::put_uri_encoded;
 use memring_protocol::version::Stamp;
 use memring_store::Store;
 
-use super::delayed::DelayedFlushes;
+use super::delayed::{DelayedFlush, DelayedFlushes};
 
 /// Returns `flushed/1/PREFIX` for the latest flush of each prefix, and `pending/1/PREFIX` for each that has not ended.
 /// A note has the time of its flush, and the stamp as its text.
@@ -24,8 +24,8 @@ pub(crate) fn flush_notes(store: &Store, now: UnixMillis) -> Vec<Note> {
         notes.push(note("flushed", prefix, stamp.unix_ms(), *stamp));
     }
 
-    for (at, notice) in DelayedFlushes::of(store, now).iter() {
-        notes.push(note("pending", &notice.prefix, at.0, notice.stamp));
+    for DelayedFlush { due, notice } in DelayedFlushes::of(store, now).iter() {
+        notes.push(note("pending", &notice.prefix, due.0, notice.stamp));
     }
     notes
 }
