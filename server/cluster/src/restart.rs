@@ -223,8 +223,7 @@ impl ClusterRestart {
         let is_one_ring = configs().all(|config| config.ring_id == last.ring_id);
 
         // A node that was alone is the last member of that ring if the others have left it to that node.
-        let is_last_member = |name: &NodeName| matches!(&last.members[..], [only] if only.name == *name);
-        let has_stranger = self.stops().any(|(name, stop)| *stop == LastStop::Alone && !is_last_member(name));
+        let has_stranger = self.stops().any(|(name, stop)| *stop == LastStop::Alone && !is_only_member(last, name));
 
         (is_one_ring && !has_stranger).then_some(last)
     }
@@ -241,6 +240,11 @@ impl ClusterRestart {
     fn has_saved(&self, name: &NodeName) -> bool {
         self.stops().any(|(other, stop)| other == name && *stop != LastStop::Unknown)
     }
+}
+
+/// Whether the ring consists of this node alone.
+pub fn is_only_member(config: &RingConfig, name: &NodeName) -> bool {
+    matches!(&config.members[..], [only] if only.name == *name)
 }
 
 #[cfg(test)]

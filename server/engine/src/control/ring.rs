@@ -8,6 +8,7 @@ use std::sync::Arc;
 use memring_cluster::clocks::SKEW_REASON;
 use memring_cluster::membership::{MemberView, Membership, MembershipEffect};
 use memring_cluster::now::Now;
+use memring_cluster::restart::is_only_member;
 use memring_cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_copies};
 use memring_messages::Request;
 use memring_protocol::gossip::NodeId;
@@ -100,7 +101,7 @@ impl Control {
 
     /// Adopts a config at once if this node knows the cluster time, and otherwise holds it back until it does.
     pub(super) fn adopt_when_synchronized(&mut self, now: Now, config: Arc<RingConfig>) {
-        if matches!(&config.members[..], [only] if only.name == self.shared.settings().name) {
+        if is_only_member(&config, &self.shared.settings().name) {
             self.alone_in = Some(config.ring_id);
         }
 
