@@ -115,6 +115,24 @@ fn a_cluster_whose_nodes_stopped_in_turn_returns_warm() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
+fn the_last_member_keeps_its_items_however_soon_the_others_join_it() {
+    let mut cluster = filled(options(1));
+
+    for delay_ms in (0..200).step_by(20) {
+        for node in ALL {
+            cluster.terminate(node, seconds(8));
+            cluster.await_exit(&[node], seconds(20));
+        }
+
+        cluster.start_all(&[0, 1]);
+        cluster.run_for(millis(delay_ms));
+        start(&mut cluster, &[2]);
+        assert_eq!(hits(&mut cluster, 0), KEYS, "it started {delay_ms} ms after them");
+    }
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_waits_for_members_that_start_late_and_says_so() {
     let mut cluster = five();
     stop(&mut cluster, &[0, 1, 2, 3, 4]);
