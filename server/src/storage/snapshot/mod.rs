@@ -171,7 +171,8 @@ impl SnapshotFile {
         written.try_recv().map_or(SnapshotContent::Nothing, SnapshotContent::Copies)
     }
 
-    /// Only a node that is alone saves its items this way. With a disk file, its values are written there instead.
+    /// Saves the items of a node that is alone and has a data directory. Any other node only removes the empty file that
+    /// marks its stop, and writes its values to its disk file if it has one.
     async fn save_items(&self, shared: Arc<Shared>, deadline: Mono, mut runner: JobRunner<'_>) -> SnapshotContent {
         let path = self.path.clone();
         let stopped_at = shared.persistence().stop_time_if_alone(runner.clock.now().cluster);

@@ -1,8 +1,8 @@
 //! Applies a write to the leader's store, under the shard's lock, and gives the change a [`Version`] of its [`Term`].
 //! `unordered.rs` has the writes that need no leader.
 //!
-//! In this file `held` is the key's entry in the local store. `base` is the entry that the commands run on: the newest one
-//! of any replica, if it is proven and they need it.
+//! In this file `held` is the key's entry in the local store. The entry `base` is what the commands run on: the newest
+//! one of any replica, if it is proven and they need it.
 
 use memring_cluster::mutation::{KeyChange, is_blind, is_unordered_at_one};
 use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
@@ -188,7 +188,7 @@ impl<'a> OrderedWrite<'a, '_> {
         Some(PriorState { parent: lookup.parent(held, &findings), findings })
     }
 
-    /// Returns how the write ends if the old value is only on disk, or `None` if it does not need that value.
+    /// Returns what to do instead of running the commands, or `None` if they can run while the old value is only on disk.
     #[cold]
     fn result_without_value(&self) -> Option<ApplyResult> {
         match &self.request.mutations {
@@ -269,8 +269,9 @@ impl<'a> OrderedWrite<'a, '_> {
                     self.count_unproven(held, prior, entry.version.stamp);
                 }
 
-                let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
-                (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base, lineage: Some(lineage) }))
+                let base_version = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
+                let changed = ChangedEntry { entry, base: base_version, lineage: Some(lineage) };
+                (change, ApplyResult::Changed(outcome, changed))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
                 ctx.shared.roles.note_absence(request.key.digest().token());
@@ -297,7 +298,7 @@ impl<'a> OrderedWrite<'a, '_> {
         may_have_attempt.then_some(AbsenceReason::EarlierAttempt)
     }
 
-    /// Records that the tombstone with this stamp replaces whatever unproven copies the key has.
+    /// Records the tombstone with this stamp for `memring explain`. The metric counts it only if a copy was found.
     #[cold]
     fn count_unproven(&self, held: &CurrentEntry<'_>, prior: &PriorState<'_>, stamp: Stamp) {
         if held.version().or(prior.findings.newest_elsewhere).is_some() {
@@ -340,7 +341,7 @@ impl<'a> OrderedWrite<'a, '_> {
             debug_assert!(!counts_as_read, "only an item can count as read");
             return (Keep, ApplyResult::Unchanged(outcome, None));
         };
-        let base = entry.version;
+        let base_version = entry.version;
         entry.version.ballot = self.term.ballot;
 
         // Background work must not undo an eviction.
@@ -357,7 +358,7 @@ impl<'a> OrderedWrite<'a, '_> {
         self.ctx.shared.roles.begin_change(&self.request.key);
 
         let newest_at = self.ctx.shared.clock.latest();
-        (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, base, newest_at })))
+        (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, base: base_version, newest_at })))
     }
 }
 
