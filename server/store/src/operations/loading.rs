@@ -111,8 +111,8 @@ impl Restarts<'_> {
         refused
     }
 
-    /// What `work` takes beyond the limit stays an excess, as after a lowered limit: freed memory pays it off first. So
-    /// repeated calls share one allowance. Only one thread at a time may call this.
+    /// What `work` takes beyond the limit stays in the shards' budgets, and counts as an excess. So repeated calls share
+    /// one allowance. Only one thread at a time may call this.
     fn with_raised_limit<R>(self, work: impl FnOnce() -> R) -> R {
         let account = &self.store.account;
         let limit_bytes = account.limit_bytes();

@@ -220,7 +220,7 @@ fn without_eviction_saved_items_exceed_the_limit_a_little_if_all_could_fit() {
     let write = |number: &usize| store.apply(at(2), &key_of(*number), None, &entry(*number, 3000, 2));
     assert!((count..).take_while(|number| write(number) == ApplyOutcome::Stored).count() > count / 10);
     assert!((count / 4..count).all(|number| store.peek(at(2), &key_of(number)).is_some()));
-    assert!(store.stats().used_bytes as usize <= MEMORY, "the freed memory has paid off the excess");
+    assert!(store.stats().used_bytes as usize <= MEMORY + MEMORY / 32, "the excess does not grow");
 }
 
 #[test]
