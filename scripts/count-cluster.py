@@ -8,7 +8,7 @@ flight at a time. Requests count in the worker threads of all nodes.
 
 On a busy machine, nodes under callgrind suspect each other, hedge reads and repair copies. That only adds to a count, so the least
 of several rounds counts, and a case that is above its limit gets more rounds. A round also takes longer there, so what idle
-nodes cost in that time is subtracted.
+nodes cost in that time is subtracted. Usage samples are left out, because a worker takes a fixed number of them in a second.
 """
 
 import itertools
@@ -37,6 +37,9 @@ LIMITS = {
     # The control thread compares copies and reviews leaders in bursts, so this count varies severalfold between rounds.
     "idle second of all threads": Counts(instructions=12_000_000, allocations=2_600),
 }
+
+# These functions allocate for each usage sample. `--toggle-collect` changes the default of `--collect-atstart`, so it comes first.
+WITHOUT_USAGE_SAMPLES = ["--toggle-collect=*::UsageSample::add", "--toggle-collect=*::UsageWindow::add", "--collect-atstart=yes"]
 
 NODES = 4
 # Not a multiple of three, so that each key goes through each of its replicas.
@@ -162,7 +165,7 @@ def main(binary: str) -> int:
     exit_code = 0
 
     # The nodes start much faster without counting.
-    with counted_cluster(["--instr-atstart=no", binary], NODES, []) as (nodes, callgrind):
+    with counted_cluster(["--instr-atstart=no", *WITHOUT_USAGE_SAMPLES, binary], NODES, []) as (nodes, callgrind):
         keys = find_keys(binary, nodes[:-1], KEYS + KEYS // 2)
         held, missing = keys[:KEYS], keys[KEYS:]
         store(nodes[-1], held)
