@@ -523,6 +523,9 @@ mutant old_files_are_waited_for wrong_clocks/the_age_of_a_file server/engine/src
 mutant the_dead_are_listed statistics/the_list_of_nodes server/engine/src/report/discovery.rs \
   'if !topology.is_up(member.slot) {' \
   'if false {'
+mutant stop_before_new_member_votes reconfiguration/a_stop_waits_until_a_member server/engine/src/control/departure.rs \
+  ' && consensus.can_vote(&voter.name)' \
+  ' && (true || consensus.can_vote(&voter.name))'
 mutant stop_relies_on_silent_member reconfiguration/two_nodes_that_cannot server/engine/src/control/departure.rs \
   '!silent.contains(name)' \
   '!silent.contains(name) || true'

@@ -138,6 +138,31 @@ fn what_is_read_during_a_join_does_not_give_way_to_the_older_value_of_the_new_re
 }
 
 #[test]
+fn a_stop_waits_until_a_member_that_has_just_joined_can_vote() {
+    let mut cluster = about_to_complete_join(&[0, 1], 3);
+    let joined = cluster.epoch(0) + 1;
+
+    // The join is held up until n1 has announced its stop.
+    cluster.network.split(&[1], &[0, 2]);
+    cluster.terminate(0, STOP_WAIT);
+    cluster.run_for(millis(400));
+    cluster.network.heal();
+    while cluster.epoch(2) != joined {
+        cluster.step(u64::MAX);
+    }
+
+    // The new member's first request for the state of n1 is lost.
+    cluster.network.cut(2, 0);
+    cluster.run_for(millis(200));
+    cluster.network.heal();
+    cluster.await_exit(&[0], seconds(10));
+
+    // Removing n1 takes the votes of both others.
+    cluster.terminate(1, STOP_WAIT);
+    assert!(cluster.run_until(STOP_WAIT, |cluster| !members(cluster, 2).contains("n1")), "the ring cannot change");
+}
+
+#[test]
 fn a_write_that_is_redirected_again_and_again_does_not_block_its_worker() {
     let cluster = Cluster::started(options(3, 3), 1);
     let [leader, coordinator, _] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };

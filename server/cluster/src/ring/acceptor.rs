@@ -58,7 +58,6 @@ pub(super) enum VotingRight {
     None,
     /// An earlier generation may have voted. The node recovers its acceptor state from the others.
     Recovering {
-        recovery: VoterRecovery,
         /// When to request their states again.
         request_at: Mono,
     },
@@ -70,9 +69,9 @@ pub(super) enum VotingRight {
     },
 }
 
-/// The acceptor states that the other voters have sent to a restarted voter.
+/// The acceptor states that the other voters have sent to a restarted voter, or to a stopping one.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct VoterRecovery {
+pub(super) struct VoterReplies {
     replies: LiteMap<NodeName, VoterReply>,
 }
 
@@ -83,7 +82,7 @@ pub(super) struct VoterReply {
     pub(super) acceptor: Option<Acceptor>,
 }
 
-impl VoterRecovery {
+impl VoterReplies {
     pub(super) fn record(&mut self, from: NodeName, reply: VoterReply) {
         self.replies.insert(from, reply);
     }

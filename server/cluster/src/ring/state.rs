@@ -20,7 +20,7 @@ use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, MemberStatus, NodeName, Rin
 use memring_protocol::ring_message::{Generations, RingMessage};
 use memring_protocol::version::Slot;
 
-use super::acceptor::{Acceptor, VoterRecovery, VotingRight};
+use super::acceptor::{Acceptor, VoterReplies, VotingRight};
 use super::agreement::JoinRequest;
 use super::bootstrap::RingSearch;
 use super::proposal::Proposer;
@@ -50,6 +50,9 @@ pub(super) struct RingState {
     pub(super) generations: LiteMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
+    pub(super) voter_replies: VoterReplies,
+    /// When a stopping node may next ask the others whether they can vote.
+    pub(super) poll_at: Mono,
     pub(super) proposer: Proposer,
     /// How many attempts in a row have failed.
     pub(super) failed_attempts: u32,
@@ -88,6 +91,8 @@ impl RingState {
             generations: LiteMap::new(),
             acceptor: Acceptor::default(),
             voting_right: VotingRight::None,
+            voter_replies: VoterReplies::default(),
+            poll_at: Mono::default(),
             proposer: Proposer::Idle,
             failed_attempts: 0,
             round: 0,
@@ -125,7 +130,7 @@ impl RingState {
     pub(super) fn next_deadline(&self) -> Option<Mono> {
         let announcement = self.announcement.as_ref().map(|announcement| announcement.resend_at);
         let recovery = match self.voting_right {
-            VotingRight::Recovering { request_at, .. } => Some(request_at),
+            VotingRight::Recovering { request_at } => Some(request_at),
             VotingRight::None | VotingRight::Voting { .. } => None,
         };
         [self.proposer.next_deadline(), announcement, recovery].into_iter().flatten().min()
@@ -266,7 +271,7 @@ impl RingConsensus {
             None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },
             // An earlier generation may have voted on this config, so first ask the others what it has promised.
-            Some(_) => VotingRight::Recovering { recovery: VoterRecovery::default(), request_at: now },
+            Some(_) => VotingRight::Recovering { request_at: now },
         };
         self.ring = Some(ring);
 

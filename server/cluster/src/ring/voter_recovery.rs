@@ -2,6 +2,9 @@
 //!
 //! Paxos on ring configs keeps promises in memory only, so a restart loses them. Members track each other's
 //! [`Generations`], so that no vote from before a restart counts.
+//!
+//! A member that has just joined recovers too. In a small ring it needs the state of every other voter, so a stopping
+//! node makes the same request to learn who has finished.
 
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::{Generations, VoteStep};
@@ -33,7 +36,7 @@ impl RingConsensus {
     pub(super) fn tick_voter_recovery(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
         match &mut ring.voting_right {
-            VotingRight::Recovering { request_at, .. } if *request_at <= now => *request_at = now.after(RESEND_PERIOD),
+            VotingRight::Recovering { request_at } if *request_at <= now => *request_at = now.after(RESEND_PERIOD),
             _ => return,
         }
 
@@ -41,13 +44,25 @@ impl RingConsensus {
         self.finish_voter_recovery();
     }
 
+    /// Asks the other voters whether they may vote, unless that was just done. See [`RingConsensus::can_vote`].
+    pub fn poll_voters(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        let Some(ring) = self.ring.as_mut().filter(|ring| ring.poll_at <= now) else { return };
+        ring.poll_at = now.after(RESEND_PERIOD);
+
+        self.request_acceptor_states(out);
+    }
+
+    /// Whether another member has reported that it may vote on the next config.
+    pub fn can_vote(&self, name: &NodeName) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.voter_replies.has(name, &ring.generations))
+    }
+
     fn request_acceptor_states(&self, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
-        let VotingRight::Recovering { recovery, .. } = &ring.voting_right else { return };
 
         let step = VoteStep::Recover { generation: self.generation };
         for voter in ring.voters() {
-            if voter != self.own.name && !recovery.has(&voter, &ring.generations) {
+            if voter != self.own.name && !self.can_vote(&voter) {
                 out.push(vote(ring, &voter, step.clone()));
             }
         }
@@ -82,18 +97,18 @@ impl RingConsensus {
 
         let Some(ring) = &mut self.ring else { return };
         let Some(generation) = ring.reported_generation(from, generations) else { return };
-        let VotingRight::Recovering { recovery, .. } = &mut ring.voting_right else { return };
 
-        recovery.record(from.clone(), VoterReply { generation, acceptor });
+        ring.voter_replies.record(from.clone(), VoterReply { generation, acceptor });
         self.finish_voter_recovery();
     }
 
     /// Lets this node vote again, if enough voters have replied.
     fn finish_voter_recovery(&mut self) {
         let Some(ring) = &mut self.ring else { return };
+        let VotingRight::Recovering { .. } = ring.voting_right else { return };
+
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
-        let VotingRight::Recovering { recovery, .. } = &ring.voting_right else { return };
-        let Some(acceptor) = recovery.recovered_state(&others, &ring.generations) else { return };
+        let Some(acceptor) = ring.voter_replies.recovered_state(&others, &ring.generations) else { return };
         debug_assert_eq!(ring.acceptor, Acceptor::default(), "a voter promises nothing before it has recovered");
 
         ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };

@@ -269,7 +269,7 @@ impl Departure {
 
         // A node that leaves the ring does not stop here: `plan` lets it once it is no member.
         let others_suffice =
-            !leaves_ring && self.partitions_left == 0 && keeps_majority(layout, me, &others.outlasting);
+            !leaves_ring && self.partitions_left == 0 && keeps_majority(layout, &others.outlasting, consensus);
         let is_safe = others.is_shutdown || (others_suffice && !self.is_announcing(now) && layout.replica_count() > 1);
         // A node that is still joining has no vote, and nobody depends on its copies.
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
@@ -522,8 +522,10 @@ fn requirements(
     Partition::all().filter_map(requirement).collect()
 }
 
-/// Whether the members that outlast this node can still change the ring.
-fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> bool {
-    let remaining = layout.config.voters().filter(|voter| voter.slot != me && outlasting.contains(&voter.slot));
+/// Whether the members that outlast this node can still change the ring. One that has just joined or restarted may need
+/// this node to recover its vote.
+fn keeps_majority(layout: &Layout, outlasting: &BTreeSet<Slot>, consensus: &RingConsensus) -> bool {
+    let is_remaining = |voter: &&RingMember| outlasting.contains(&voter.slot) && consensus.can_vote(&voter.name);
+    let remaining = layout.config.voters().filter(is_remaining);
     remaining.count() >= needed_to_stop(layout.config.voters().count())
 }

@@ -168,6 +168,9 @@ impl Control {
             if plan.starts_leave {
                 self.with_consensus(now, effects, |consensus, out| consensus.leave(now.mono, out));
             }
+            if self.departure.is_stopping() {
+                self.with_consensus(now, effects, |consensus, out| consensus.poll_voters(now.mono, out));
+            }
             self.departure.check_copies(now, &self.shared, &plan, &mut self.consensus, &mut self.calls, effects);
         }
         if self.copies.has_unconfirmed() {

@@ -5,7 +5,7 @@ use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::Slot;
 
-use super::super::acceptor::{Acceptor, VoterRecovery, VoterReply};
+use super::super::acceptor::{Acceptor, VoterReplies, VoterReply};
 use super::super::change::{self, RingMove};
 use super::super::proposal::Proposal;
 use super::super::{ConsensusConfig, RingConsensus, RingEffect, VisibleNode};
@@ -67,7 +67,7 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
         VoterReply { generation: 1, acceptor: Some(acceptor) }
     };
     let mut generations: LiteMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
-    let mut recovery = VoterRecovery::default();
+    let mut recovery = VoterReplies::default();
     recovery.record(name("n2"), remembers(3));
     recovery.record(name("n3"), remembers(7));
     assert_eq!(
