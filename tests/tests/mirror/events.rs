@@ -131,7 +131,14 @@ impl World {
                     region.restart(member, downtime / 4).await;
                 }
             }
-            Event::WholeRestart => region.restart_all(downtime).await,
+            Event::WholeRestart => {
+                region.restart_all(downtime).await;
+
+                // A target that saves no items returns as another, empty cluster.
+                if Rc::ptr_eq(route, &self.target) && !region.shape.get().has_data_dir {
+                    self.excuse_until_noticed();
+                }
+            }
             Event::Join => region.join().await,
             Event::Drain => region.drain(node).await,
             Event::CancelDrain => {
