@@ -16,6 +16,9 @@ use crate::check::evictable::Memory;
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(4);
 
+/// How long the last attempt of a write can be on a slow link after its client has got an error.
+const LATE_ATTEMPT_MAX: Duration = Duration::from_secs(1);
+
 /// Consecutive seeds take turns with the releases.
 pub fn run_mixed(seed: u64) -> SimReport {
     let (commit, features) = RELEASES[RELEASES.len() - 1 - seed as usize % RELEASES.len()];
@@ -27,6 +30,10 @@ pub fn run_mixed(seed: u64) -> SimReport {
     let (mut cluster, mut faults) = random_cluster_of(&older, &mut random, seed, memory, None);
 
     let mut clients = MixedClients::new(seed, memory);
+    // Without write ids, that attempt can take effect a second time, and undo the same writer's next write.
+    if !features.supports(Features::WRITE_IDS) {
+        clients.workload.pause_after_doubt = LATE_ATTEMPT_MAX;
+    }
     clients.workload.create_counters(&mut cluster);
     run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster: &mut Cluster, time: Duration| {
         for _ in 0..time.as_micros().div_ceil(REQUEST_INTERVAL.as_micros()) {

@@ -48,6 +48,10 @@ pub struct RegisterWorkload {
     open: InFlight<OpenRequest>,
     /// For each register, whether its writer is waiting for a reply.
     writing: Vec<bool>,
+    /// How long a writer pauses after a write in doubt.
+    pub(super) pause_after_doubt: Duration,
+    /// For each register, when that pause ends.
+    paused_until_us: Vec<u64>,
     written: Vec<u64>,
     /// All finished operations.
     pub history: Vec<RegisterOp>,
@@ -62,6 +66,8 @@ impl RegisterWorkload {
             counters,
             open: InFlight::new(0..NUMBERED_BELOW),
             writing: vec![false; registers],
+            pause_after_doubt: Duration::ZERO,
+            paused_until_us: vec![0; registers],
             written: vec![0; registers],
             history: Vec::new(),
         }
@@ -122,7 +128,7 @@ impl RegisterWorkload {
             RegisterAction::Read
         } else if key >= self.registers {
             RegisterAction::Increment
-        } else if self.writing[key] {
+        } else if self.writing[key] || cluster.now_us() < self.paused_until_us[key] {
             return;
         } else {
             self.written[key] += 1;
@@ -219,6 +225,10 @@ impl RegisterWorkload {
         if !matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
             operation.end_us = reply_time_us(operation.start_us, now_us);
         }
+        if operation.outcome == RegisterOutcome::InDoubt && operation.key < self.registers {
+            self.paused_until_us[operation.key] = now_us + self.pause_after_doubt.as_micros() as u64;
+        }
+
         self.set_writing(operation.key, operation.action, false);
         self.history.push(operation);
     }
