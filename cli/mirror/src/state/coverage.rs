@@ -29,6 +29,9 @@ const RETURN_EPOCHS: u64 = 3;
 /// If the mirror has no news of a stopped member for longer, a process may have started, served and crashed unseen.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(5);
 
+/// A new member's log begins within this time after the others have dated its join.
+const LOG_BEGINS_WITHIN: Duration = Duration::from_secs(1);
+
 /// After a write at a lower consistency level, further ones are expected for this long.
 const LOWER_LEVEL_FOR: Duration = Duration::from_secs(60);
 
@@ -209,7 +212,10 @@ impl Coverage {
 
         // Nodes date a departure differently, and the first report counts. A former member is read at its last address.
         let left = member.left.map(|left| log.member.left.unwrap_or(left.max(last_round)));
-        log.member = Member { left, client: member.client.or(log.member.client), ..member.clone() };
+        let client = member.client.or(log.member.client);
+        // A new member does not know when it has joined.
+        let joined = member.joined.or(log.member.joined);
+        log.member = Member { joined, left, client, ..member.clone() };
 
         if let Some(joined) = member.joined {
             log.on_absence(list.since, joined);
@@ -237,7 +243,7 @@ impl Coverage {
             // Another replica may have logged a dropped write a little later.
             from = from.plus(WRITE_SPREAD).min(page.upto);
             self.has_late_loss |= log.phase == Phase::Stopped && self.copies == 1;
-        } else if matches!(log.phase, Phase::Joined | Phase::Stopped) {
+        } else if log.was_idle_until(page.since) {
             log.extend_cover(page.since);
         }
 
@@ -335,6 +341,16 @@ impl MemberLog {
     /// Whether it has left, and all of its time as a member is behind the watermark.
     fn is_finished(&self, watermark: Position) -> bool {
         self.member.left.is_some_and(|left| left <= watermark)
+    }
+
+    /// Whether it has taken no writes between what it covers and the start of its present log.
+    fn was_idle_until(&self, log_start: Position) -> bool {
+        match self.phase {
+            Phase::Joined | Phase::Stopped => true,
+            // The last process may have ended between this member's join and the start of its first log.
+            Phase::Unread => self.member.joined.is_some_and(|joined| log_start.since(joined) < LOG_BEGINS_WITHIN),
+            Phase::Running => false,
+        }
     }
 
     fn next_after(&self, watermark: Position) -> Position {

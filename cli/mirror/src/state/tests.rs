@@ -144,7 +144,10 @@ impl World {
         let discovery =
             Poll { name: String::new(), address: None, is_alone: false, after: Position::END, epoch: Epoch(0) };
         let poll = polls.iter().find(|poll| poll.name == node.member.name).unwrap_or(&discovery).clone();
-        let list = self.nodes.iter().map(|node| node.member.clone()).collect();
+        let knows_join = |member: &Member| member.name != node.member.name;
+        let listed =
+            |member: &Member| Member { joined: member.joined.filter(|_| knows_join(member)), ..member.clone() };
+        let list = self.nodes.iter().map(|node| listed(&node.member)).collect();
 
         let page = Page {
             ring: RingId(0),
@@ -253,6 +256,24 @@ fn the_mirror_waits_for_nodes_that_only_it_cannot_reach() {
 
     world.nodes[1].is_reachable = true;
     world.check(&["p1"]);
+}
+
+#[test]
+fn a_member_that_has_joined_as_the_mirror_stopped_has_lost_nothing_unless_it_has_restarted() {
+    for (steps_until_start, expected) in [(0, &[][..]), (20, &["flush p"])] {
+        let mut world = World::running(3, 2, policy("p"));
+        world.join();
+        world.nodes[3].is_reachable = false;
+        world.run(1);
+
+        world.restart_mirror();
+        world.now = world.now.plus(STEP * (1 + steps_until_start));
+        world.start(3);
+        world.nodes[3].is_reachable = true;
+        world.leave(0);
+        world.kill(0);
+        world.check(expected);
+    }
 }
 
 #[test]
