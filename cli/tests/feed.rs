@@ -103,6 +103,16 @@ fn a_mirror_takes_no_lease_and_its_late_set_is_refused() {
 }
 
 #[test]
+fn a_late_flush_of_a_mirror_is_refused() {
+    let node = lone_node();
+    let flush_before = |deadline: u64| send_and_quit(&node, &format!("feed flush-before {deadline} 0 k\r\nmg k\r\n"));
+    send_and_quit(&node, "ms k 1\r\na\r\n");
+
+    assert_eq!(flush_before(1), "SERVER_ERROR the deadline has passed\r\nHD\r\n");
+    assert_eq!(flush_before(u64::MAX - 1), "OK\r\nEN\r\n");
+}
+
+#[test]
 fn the_feed_is_refused_where_watch_or_a_list_of_keys_is() {
     for option in ["-W", "-X"] {
         assert!(send_and_quit(&start_node(&[option]), READ).ends_with("not allowed\r\n"), "{option}");
@@ -150,6 +160,7 @@ fn a_malformed_or_disabled_feed_command_removes_nothing() {
     for (line, error) in [
         ("feed flush 0 *", "CLIENT_ERROR flush_all not allowed"),
         ("feed flush 0 k", "CLIENT_ERROR flush_all not allowed"),
+        ("feed flush-before 9000000000000000000 0 k", "CLIENT_ERROR flush_all not allowed"),
         ("feed delete k noreply", "CLIENT_ERROR bad command line format"),
         (" feed delete k", "ERROR"),
     ] {

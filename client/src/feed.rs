@@ -33,9 +33,22 @@ impl Connection {
 
     /// Sends [`FeedRequest::Flush`].
     pub async fn mirror_flush(&mut self, prefix: Bytes, over_s: u32) -> Result<(), Error> {
-        let request = FeedRequest::Flush { prefix, over_s };
+        self.feed_command(&FeedRequest::Flush { prefix, over_s }).await
+    }
+
+    /// Sends [`FeedRequest::FlushBefore`]. A node of an earlier release gets the flush without its deadline.
+    pub async fn mirror_flush_before(&mut self, prefix: Bytes, over_s: u32, deadline: Position) -> Result<(), Error> {
+        match self.feed_command(&FeedRequest::FlushBefore { deadline, prefix: prefix.clone(), over_s }).await {
+            Err(Error::Refused(why)) if why.ends_with("bad command line format") => {
+                self.mirror_flush(prefix, over_s).await
+            }
+            result => result,
+        }
+    }
+
+    async fn feed_command(&mut self, request: &FeedRequest) -> Result<(), Error> {
         let read = |answer| if answer == Answer::Ok { Ok(()) } else { Err(answer) };
-        self.call(|requests| requests.feed(&request, AnswerForm::Line), read).await
+        self.call(|requests| requests.feed(request, AnswerForm::Line), read).await
     }
 
     async fn feed_text(&mut self, request: &FeedRequest) -> Result<Bytes, Error> {

@@ -144,7 +144,7 @@ impl Sender<'_> {
         let target = &self.mirror.target;
         let connection = self.link.open(target).await?;
 
-        let deadline = target.now().plus(SET_VALID_FOR);
+        let deadline = deadline(self.mirror);
         let mut requests = Pipeline::new();
         for (key, write) in writes {
             write.add_to(&mut requests, key, deadline).map_err(|error| error.to_string())?;
@@ -164,7 +164,7 @@ impl Sender<'_> {
 async fn flush(mirror: &Mirror, link: &mut Link, prefix: &Bytes, over_s: u32) -> bool {
     loop {
         let why = match link.open(&mirror.target).await {
-            Ok(connection) => match connection.mirror_flush(prefix.clone(), over_s).await {
+            Ok(connection) => match connection.mirror_flush_before(prefix.clone(), over_s, deadline(mirror)).await {
                 Ok(()) => return true,
                 Err(Error::Refused(why)) => {
                     mirror.warn("the target refuses a flush", &why);
@@ -177,6 +177,11 @@ async fn flush(mirror: &Mirror, link: &mut Link, prefix: &Bytes, over_s: u32) ->
 
         pause(mirror, &why).await;
     }
+}
+
+/// The target's time after which it must refuse a request that is sent now.
+fn deadline(mirror: &Mirror) -> Position {
+    mirror.target.now().plus(SET_VALID_FOR)
 }
 
 async fn pause(mirror: &Mirror, why: &str) {

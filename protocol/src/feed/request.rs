@@ -34,6 +34,15 @@ pub enum FeedRequest {
         /// The seconds over which all keys are flushed, or 0. A prefix is flushed at once.
         over_s: u32,
     },
+    /// Like [`FeedRequest::Flush`], unless it arrives too late. Releases before 0.6.0 take it for a malformed line.
+    FlushBefore {
+        /// The cluster's time after which it is refused.
+        deadline: Position,
+        /// Empty for all keys.
+        prefix: Bytes,
+        /// The seconds over which all keys are flushed, or 0.
+        over_s: u32,
+    },
 }
 
 /// The arguments of `feed read`.
@@ -69,13 +78,16 @@ impl FeedRequest {
             "note" => Self::Note { name: words.parsed()?, text: words.parsed()? },
             "delete" => Self::Delete(words.key()?),
             "flush" => Self::Flush { over_s: words.parsed()?, prefix: words.key()? },
+            "flush-before" => {
+                Self::FlushBefore { deadline: words.position()?, over_s: words.parsed()?, prefix: words.key()? }
+            }
             _ => return None,
         };
 
         let is_legal = match &request {
             Self::Note { name, text } => name.len() + text.len() <= NOTE_BYTES_MAX,
             Self::Delete(key) => !key.is_empty(),
-            Self::Flush { over_s, .. } => *over_s <= FLUSH_OVER_MAX_S,
+            Self::Flush { over_s, .. } | Self::FlushBefore { over_s, .. } => *over_s <= FLUSH_OVER_MAX_S,
             Self::Read(_) | Self::Notes => true,
         };
         (is_legal && words.is_empty()).then_some(request)
@@ -91,6 +103,9 @@ impl FeedRequest {
             Self::Note { name, text } => (format!("feed note {name} {text}"), &[][..]),
             Self::Delete(key) => ("feed delete".to_owned(), std::slice::from_ref(key)),
             Self::Flush { prefix, over_s } => (format!("feed flush {over_s}"), std::slice::from_ref(prefix)),
+            Self::FlushBefore { deadline, prefix, over_s } => {
+                (format!("feed flush-before {} {over_s}", deadline.0), std::slice::from_ref(prefix))
+            }
         };
 
         let mut line = head.into_bytes();

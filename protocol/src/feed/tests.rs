@@ -26,9 +26,14 @@ fn a_page_with_an_unknown_change_or_format_is_refused() {
 
 #[test]
 fn requests_are_written_as_they_are_read() {
-    for rest in
-        ["read deletes * 0 0 9 *", "read values 00000000000000ab 3 7 0 a b%3A", "notes", "note a b", "flush 5 *"]
-    {
+    for rest in [
+        "read deletes * 0 0 9 *",
+        "read values 00000000000000ab 3 7 0 a b%3A",
+        "notes",
+        "note a b",
+        "flush 5 *",
+        "flush-before 7 0 a",
+    ] {
         let line = format!("feed {rest}").into_bytes();
         assert_eq!(FeedRequest::parse(&line).unwrap().to_line(), line);
     }

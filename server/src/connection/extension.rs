@@ -28,7 +28,7 @@ impl Connection {
 
         self.start(now, ReplyPart::Whole, &WorkerRequest::Extension(&extension))?;
 
-        if let Extension::Feed(FeedRequest::Flush { .. }) = extension {
+        if let Extension::Feed(FeedRequest::Flush { .. } | FeedRequest::FlushBefore { .. }) = extension {
             self.log_request(&format!("flush as a mirror ({})", line.trim_ascii_end().escape_ascii()));
         }
         Ok(())

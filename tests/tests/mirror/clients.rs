@@ -174,7 +174,7 @@ impl World {
         })
     }
 
-    async fn change(&self, key: usize, form: &str) {
+    pub(super) async fn change(&self, key: usize, form: &str) {
         if self.source.region().serving(0).is_none() {
             return;
         }

@@ -84,6 +84,32 @@ fn a_target_that_somebody_empties_gets_all_values_again() {
     assert_eq!(report.violations, []);
 }
 
+#[test]
+fn a_flush_that_waits_in_a_paused_node_removes_no_later_copy() {
+    let report = in_world(VALUES_SEED, async |world| {
+        let target = Region::new(Shape { nodes: 3, replicas: 3, ..Shape::SINGLE }, false, 21, world.origin, world.seed);
+        world.target.regions.replace(vec![Rc::clone(&target)]);
+        world.start().await;
+
+        // The first flush opens a connection to one of the nodes.
+        let flush = async || world.flush("flush_prefix a:1:", "a:1:", Duration::ZERO).await;
+        flush().await;
+        world.settle().await;
+
+        for node in target.members() {
+            target.cluster().pause(node);
+            flush().await;
+            world.change(3, "set K 0 0 6\r\nV").await;
+            sleep(seconds(20)).await;
+
+            target.cluster().resume(node);
+            target.until_healthy().await;
+            world.settle().await;
+        }
+    });
+    assert_eq!(report.violations, []);
+}
+
 fn run(seed: u64) -> SimReport {
     in_world(seed, async |world| world.run().await)
 }

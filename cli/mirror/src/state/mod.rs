@@ -47,7 +47,7 @@ pub const BEHIND_LAG: Duration = Duration::from_secs(5);
 /// The target catches up when its lag falls below this. Keys that race with a flush lag by over a second.
 const CAUGHT_UP_LAG: Duration = Duration::from_secs(2);
 
-/// The target refuses a set that arrives later than this after it was sent.
+/// The target refuses a set or a flush that arrives later than this after it was sent.
 pub(crate) const SET_VALID_FOR: Duration = Duration::from_secs(5);
 
 /// After this time, a set without an answer has taken effect or never will: its validity, and the timeout of a write.

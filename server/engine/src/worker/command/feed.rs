@@ -1,4 +1,4 @@
-//! The commands of a mirror: the forms of `feed`, and the deadline of its sets.
+//! The commands of a mirror: the forms of `feed`, and the deadline of its sets and flushes.
 
 use memring_messages::WriteSource;
 use memring_protocol::feed::{FeedRequest, Position};
@@ -29,7 +29,9 @@ impl Commands {
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, target, mutation, Requester::Client(ticket), None);
             }
-            FeedRequest::Flush { prefix, over_s } => {
+            // A late flush would remove the values that the mirror has copied after its retry.
+            FeedRequest::FlushBefore { deadline, .. } if Position::at(now.0) > deadline => refuse_overdue(ctx, ticket),
+            FeedRequest::Flush { prefix, over_s } | FeedRequest::FlushBefore { prefix, over_s, .. } => {
                 let schedule = if !prefix.is_empty() {
                     FlushSchedule::Prefix { prefix, at: None }
                 } else if over_s > 0 && ctx.shared.store.flush().running(now).is_none() {
@@ -50,4 +52,9 @@ impl Commands {
 #[inline]
 pub(super) fn is_overdue(ctx: &Context<'_>, request: &MetaRequest<'_>) -> bool {
     request.mirror_deadline().is_some_and(|deadline| Position::at(ctx.cluster_time().0) > deadline)
+}
+
+#[cold]
+pub(super) fn refuse_overdue(ctx: &mut Context<'_>, ticket: Ticket) {
+    respond(ctx, ticket, Response::ServerError("the deadline has passed".to_owned()));
 }
