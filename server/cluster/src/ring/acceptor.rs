@@ -87,6 +87,10 @@ impl VoterReplies {
         self.replies.insert(from, reply);
     }
 
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&NodeName) -> bool) {
+        self.replies.retain(|voter, _| is_kept(voter));
+    }
+
     /// Whether this voter has given a valid answer.
     pub(super) fn has(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
         self.current_reply(voter, generations).is_some_and(|reply| reply.acceptor.is_some())

@@ -243,11 +243,13 @@ impl RingConsensus {
         let visible: LiteMap<NodeName, GossipState> = others.map(|node| (node.name.clone(), seen(node))).collect();
 
         if let Some(ring) = &mut self.ring {
-            // A member that has restarted has lost its copies.
-            ring.synced.retain(|name| match (self.visible.get(name), visible.get(name)) {
+            // A member that has restarted has lost its copies and its vote.
+            let is_same_process = |name: &NodeName| match (self.visible.get(name), visible.get(name)) {
                 (Some(before), Some(after)) => before.generation == after.generation,
                 _ => true,
-            });
+            };
+            ring.synced.retain(is_same_process);
+            ring.voter_replies.retain(is_same_process);
         }
         let is_unchanged = |name: &NodeName| visible.get(name).is_some_and(|seen| Some(seen) == self.visible.get(name));
         self.replica_count.retain(is_unchanged);
