@@ -993,9 +993,9 @@ mutant memory_file_ignored cli:memcached/removing_the_memory server/daemon/src/r
 mutant mirror_unmet_read_is_absent mirror/caught_up cli/mirror/src/values.rs \
   'found.contains(&Found::Absent) && self.has_unmet_reads().await?' \
   'false'
-mutant mirror_flushes_late mirror/a_flush_that_waits server/engine/src/worker/command/feed.rs \
-  'if Position::at(now.0) > deadline =>' \
-  'if false && Position::at(now.0) > deadline =>'
+mutant mirror_flushes_late mirror/a_flush_that_waits server/engine/src/worker/command/flush.rs \
+  'if flush.sender.has_given_up(ctx.cluster_time()) {' \
+  'if false && flush.sender.has_given_up(ctx.cluster_time()) {'
 mutant mirror_ignores_gap mirror/caught_up cli/mirror/src/state/coverage.rs \
   'has_gap |= is_lost;' \
   ''

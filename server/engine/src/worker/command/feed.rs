@@ -1,5 +1,6 @@
-//! The commands of a mirror: the forms of `feed`, and the deadline of its sets and flushes.
+//! The commands of a mirror: the forms of `feed`, and the deadline of its sets.
 
+use bytes::Bytes;
 use memring_messages::WriteSource;
 use memring_protocol::feed::{FeedRequest, Position};
 use memring_protocol::message::{Mutation, RemoveMutation};
@@ -29,21 +30,26 @@ impl Commands {
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, target, mutation, Requester::Client(ticket), None);
             }
-            // A late flush would remove the values that the mirror has copied after its retry.
-            FeedRequest::FlushBefore { deadline, .. } if Position::at(now.0) > deadline => refuse_overdue(ctx, ticket),
-            FeedRequest::Flush { prefix, over_s } | FeedRequest::FlushBefore { prefix, over_s, .. } => {
-                let schedule = if !prefix.is_empty() {
-                    FlushSchedule::Prefix { prefix, at: None }
-                } else if over_s > 0 && ctx.shared.store.flush().running(now).is_none() {
-                    FlushSchedule::Over { over_ms: u64::from(over_s) * 1000 }
-                } else {
-                    FlushSchedule::Now
-                };
-                self.flush(ctx, ticket, schedule, FlushSender::Mirror);
+            FeedRequest::Flush { prefix, over_s } => {
+                self.flush(ctx, ticket, flush_schedule(ctx, prefix, over_s), FlushSender::Mirror { deadline: None });
+            }
+            FeedRequest::FlushBefore { deadline, prefix, over_s } => {
+                let sender = FlushSender::Mirror { deadline: Some(deadline) };
+                self.flush(ctx, ticket, flush_schedule(ctx, prefix, over_s), sender);
             }
             // The server answers reads, because it knows when the last one is due.
             _ => respond(ctx, ticket, Response::Failed(ErrorReply::Unknown)),
         }
+    }
+}
+
+fn flush_schedule(ctx: &Context<'_>, prefix: Bytes, over_s: u32) -> FlushSchedule {
+    if !prefix.is_empty() {
+        FlushSchedule::Prefix { prefix, at: None }
+    } else if over_s > 0 && ctx.shared.store.flush().running(ctx.cluster_time()).is_none() {
+        FlushSchedule::Over { over_ms: u64::from(over_s) * 1000 }
+    } else {
+        FlushSchedule::Now
     }
 }
 
@@ -52,9 +58,4 @@ impl Commands {
 #[inline]
 pub(super) fn is_overdue(ctx: &Context<'_>, request: &MetaRequest<'_>) -> bool {
     request.mirror_deadline().is_some_and(|deadline| Position::at(ctx.cluster_time().0) > deadline)
-}
-
-#[cold]
-pub(super) fn refuse_overdue(ctx: &mut Context<'_>, ticket: Ticket) {
-    respond(ctx, ticket, Response::ServerError("the deadline has passed".to_owned()));
 }

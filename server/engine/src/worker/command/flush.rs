@@ -13,6 +13,7 @@ use bytes::Bytes;
 use memring_cluster::quorum::Slots;
 use memring_messages::{Features, Reply, Request};
 use memring_protocol::entry::UnixMillis;
+use memring_protocol::feed::Position;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -46,7 +47,16 @@ const LOGGED_DELAY_MS_MIN: u64 = 500;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FlushSender {
     Client,
-    Mirror,
+    Mirror {
+        /// After this time the mirror has repeated the flush, and this one would remove what it has copied since.
+        deadline: Option<Position>,
+    },
+}
+
+impl FlushSender {
+    fn has_given_up(self, now: UnixMillis) -> bool {
+        matches!(self, Self::Mirror { deadline: Some(deadline) } if Position::at(now.0) > deadline)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -204,6 +214,8 @@ impl Commands {
 
         if flush.acked.len() < flush.needed || flush.round == FlushRound::Commit {
             self.finish_flush(ctx, id);
+        } else if flush.sender.has_given_up(ctx.cluster_time()) {
+            self.refuse_flush(ctx, id, "the deadline has passed".to_owned());
         } else {
             self.start_commit_round(ctx, id);
         }

@@ -228,7 +228,7 @@ impl Commands {
                 respond(ctx, ticket, Response::Failed(ErrorReply::LevelTooHigh));
             }
             Command::MetaSet { request, .. } if feed::is_overdue(ctx, request) => {
-                feed::refuse_overdue(ctx, ticket);
+                respond(ctx, ticket, Response::ServerError("the deadline has passed".to_owned()));
             }
             Command::Store { .. }
             | Command::Arithmetic { .. }
