@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_engine::report::node_stats;
 use memring_messages::Features;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -23,6 +24,9 @@ const QUIET: Duration = Duration::from_secs(6);
 
 /// The longest time for which a circuit breaker waits for the reply to a request, and then for the next pong.
 const LOSS_ENDS_WITHIN_US: u64 = 1_300_000;
+
+/// The longest time between gossip's news that a peer is back, and the next ping to it.
+const PINGED_WITHIN: Duration = Duration::from_millis(500);
 
 /// How long after the last fault all copies must be equal. By then every key has been read through every node, so a
 /// replica that got a write neither from its leader nor from a hint is repaired because it differs from another.
@@ -378,6 +382,18 @@ pub(super) fn read_all_keys(
 pub(super) fn await_end_of_losses(cluster: &mut Cluster) {
     let end_us = cluster.last_frame_lost_us.map_or(0, |at| at + LOSS_ENDS_WITHIN_US);
     cluster.run_for(Duration::from_micros(end_us.saturating_sub(cluster.now_us())));
+
+    // No frame is sent to a peer that gossip has as failed, so the end of such a fault is the peer's first pong.
+    cluster.run_until(PINGED_WITHIN, |cluster| !(0..cluster.size()).any(|node| awaits_pong(cluster, node)));
+}
+
+/// Whether the node's circuit breaker is still open for a member that it has as alive.
+fn awaits_pong(cluster: &Cluster, node: usize) -> bool {
+    let (Some(shared), Some(view)) = (cluster.shared(node), cluster.view(node)) else { return false };
+    let is_alive = |name: &str| view.members.iter().any(|member| member.name == name && member.state == "alive");
+
+    let peers = node_stats(shared, cluster.cluster_time(node)).peers;
+    peers.iter().any(|peer| peer.breaker == "silent" && is_alive(&peer.name))
 }
 
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
