@@ -153,7 +153,7 @@ fn a_stop_waits_until_a_member_that_has_just_joined_can_vote() {
 
     // The new member's first request for the state of n1 is lost.
     cluster.network.cut(2, 0);
-    cluster.run_for(millis(200));
+    cluster.run_for(millis(1));
     cluster.network.heal();
     cluster.await_exit(&[0], seconds(10));
 
@@ -240,7 +240,8 @@ fn a_node_that_is_cut_off_does_not_take_an_earlier_stop_for_a_shutdown() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn two_nodes_that_cannot_hear_each_other_do_not_stop_together() {
-    let mut cluster = Cluster::started(options(4, 3), 9);
+    // The other three are a majority of the ring, so only the copies are at stake.
+    let mut cluster = Cluster::started(options(5, 3), 9);
     cluster.run_for(seconds(3));
     cluster.network.split(&[0], &[1]);
     (0..2).for_each(|node| cluster.terminate(node, STOP_WAIT));

@@ -179,8 +179,8 @@ fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
 
 /// A cluster of three replicas in which one node has not recovered its copies, because it cannot reach one of the two
 /// that have them.
-fn with_one_behind(seed: u64) -> Cluster {
-    let mut cluster = Cluster::started(with_copies(3), seed);
+fn with_one_behind(nodes: usize, seed: u64) -> Cluster {
+    let mut cluster = Cluster::started(ClusterOptions::ring_of(nodes), seed);
     fill(&mut cluster);
     cluster.crash(2);
     cluster.run_for(millis(500));
@@ -198,9 +198,10 @@ fn with_one_behind(seed: u64) -> Cluster {
 #[test]
 fn a_stop_waits_until_a_quorum_of_other_replicas_holds_each_partition() {
     for_seeds(6, |seed| {
-        let mut cluster = with_one_behind(seed);
+        // In a ring of three, the node that is behind cannot vote either, which also delays the stop.
+        let mut cluster = with_one_behind([3, 5][seed as usize % 2], seed);
         cluster.terminate(0, STOP_WAIT);
-        cluster.run_for(millis(300));
+        cluster.run_for(seconds(1));
         assert!(cluster.is_running(0), "node 2 has not its copies yet");
         cluster.network.heal();
         cluster.await_exit(&[0], seconds(40));
@@ -212,7 +213,7 @@ fn a_stop_waits_until_a_quorum_of_other_replicas_holds_each_partition() {
 #[test]
 fn a_stop_waits_no_longer_than_its_timeout() {
     for_seeds(6, |seed| {
-        let mut cluster = with_one_behind(seed);
+        let mut cluster = with_one_behind(3, seed);
         cluster.terminate(0, millis(400));
         cluster.run_for(millis(350));
         assert!(cluster.is_running(0));
@@ -224,7 +225,7 @@ fn a_stop_waits_no_longer_than_its_timeout() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_all_stop_do_not_wait_for_each_other() {
     for_seeds(6, |seed| {
-        let mut cluster = with_one_behind(seed);
+        let mut cluster = with_one_behind(3, seed);
         cluster.network.heal();
         cluster.terminate(2, STOP_WAIT);
         cluster.await_exit(&[2], seconds(3));
@@ -233,7 +234,7 @@ fn nodes_that_all_stop_do_not_wait_for_each_other() {
         assert!(cluster.is_running(0), "node 1 would have no quorum");
         cluster.terminate(1, STOP_WAIT);
         [0, 1].into_iter().for_each(|node| cluster.await_exit(&[node], seconds(3)));
-        let mut cluster = with_one_behind(seed + 100);
+        let mut cluster = with_one_behind(3, seed + 100);
         ALL.into_iter().for_each(|node| cluster.terminate(node, STOP_WAIT));
         ALL.into_iter().for_each(|node| cluster.await_exit(&[node], seconds(5)));
     });
