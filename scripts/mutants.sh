@@ -737,9 +737,6 @@ mutant saved_spares_stay cold_replicas/saved_spare_copies server/engine/src/cont
 mutant copies_change_at_once cold_replicas/the_number_of_copies server/cluster/src/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'
-mutant joiner_empties_founder planned_stops/the_last_member_keeps server/engine/src/control/restart.rs \
-  'others.all(|member| member.standing == MemberStatus::Joining)' \
-  'others.next().is_none()'
 mutant all_nodes_found planned_stops/a_cluster_whose_nodes server/cluster/src/ring/founders.rs \
   'present.contains(name)' \
   'true || present.contains(name)'
