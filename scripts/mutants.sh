@@ -1016,9 +1016,6 @@ mutant mirror_takes_stop_for_crash mirror/caught_up cli/mirror/src/state/coverag
 mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one server/store/src/records/index.rs \
   'summary.promised = summary.promised.max(version.ballot);' \
   ''
-mutant stored_ballot_not_promised_in_seeds sim/no_configuration server/store/src/records/index.rs \
-  'summary.promised = summary.promised.max(version.ballot);' \
-  ''
 mutant late_tombstone_stays rules/what_was_deleted_is_remembered server/engine/src/state/copies/status.rs \
   'self.clock.observe(required);' \
   ''
@@ -1103,7 +1100,7 @@ mutant same_token_hides_write_in_seeds sim/a_long_outage server/engine/src/worke
 mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
   'if false {'
-mutant isolated_copy_writes_first sim/a_long_outage server/engine/src/worker/write/unordered.rs \
+mutant isolated_copy_writes_first partial_failures/at_level_one_a_complete_copy server/engine/src/worker/write/unordered.rs \
   '    !will_come_back' \
   '    true'
 

@@ -577,36 +577,40 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
     });
 }
 
-/// The takeover of a replica that is cut off fails, and leaves it with a ballot that the leader does not know. Its next
-/// set at level one carries that ballot to the leader, without a fence.
+/// The other replicas begin a term while the leader is cut off. Their next set at level one carries its ballot to the
+/// deposed leader, without a fence.
 #[test]
 fn an_incr_builds_on_a_set_at_level_one_that_has_a_later_ballot_than_the_leader() {
     const KEY: &str = "fast:counter";
 
-    // The seed decides which link reconnects first. In about half of the seeds, the set arrives before the leader has
-    // learned of the ballot in another way.
+    // The length of the cut decides whether the set arrives before the leader learns of the ballot in another way.
     for seed in 1..=8 {
-        let mut cluster = Cluster::started(ClusterOptions::default(), seed);
-        let [leader, _, cut_off] = cluster.replicas_of(0, KEY)[..] else { panic!("three replicas") };
+        let mut cluster = Cluster::started(ClusterOptions::without_hints(), seed);
+        let [leader, successor, _] = cluster.replicas_of(0, KEY)[..] else { panic!("three replicas") };
         let ballot_on_leader = |cluster: &Cluster| cluster.held(leader, KEY).expect("the counter").0.ballot;
 
+        // A term that begins with equal copies needs no lookups, which would reveal the later ballot.
         cluster.set(leader, KEY, "0");
+        cluster.run_for(seconds(1));
         assert_eq!(cluster.call(leader, &format!("incr {KEY} 1")), Some(Response::Number(1)));
         let first_ballot = ballot_on_leader(&cluster);
 
-        cluster.isolate(cut_off);
-        cluster.request_line(cut_off, 0, &format!("touch {KEY} 0"));
-        cluster.run_for(seconds(2));
+        cluster.isolate(leader);
+        cluster.run_for(millis(100 + 100 * seed));
+        let touch = |cluster: &mut Cluster| cluster.call(successor, &format!("touch {KEY} 0"));
+        assert!((0..3).any(|_| touch(&mut cluster) == Some(Response::Touched)), "seed {seed}: no takeover");
         cluster.network.heal();
 
         let has_arrived = (0..400).any(|_| {
-            cluster.set(cut_off, KEY, "10");
+            cluster.set(successor, KEY, "10");
             cluster.run_for(millis(5));
             ballot_on_leader(&cluster) > first_ballot
         });
         assert!(has_arrived, "seed {seed}: the set has never reached the leader with a later ballot");
 
         assert_eq!(cluster.call(leader, &format!("incr {KEY} 1")), Some(Response::Number(11)), "seed {seed}");
+        cluster.await_equal(&ALL, seconds(60));
+        assert_eq!(cluster.get(leader, KEY).as_deref(), Some("11"), "seed {seed}");
     }
 }
 
