@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use clap::Command;
 use memring_client::Direction;
 
-use crate::output::outcome::USAGE;
+use crate::output::outcome::{FAILED, USAGE, print_error};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -40,6 +40,14 @@ Any memcached client works:
 
 /// Runs the command that the arguments of this process name. A node reports that it was built from `commit`.
 pub fn main(commit: Option<&'static str>) -> ExitCode {
+    let code = run_command(commit);
+    let Some(error) = output::write_error() else { return code };
+
+    print_error(&format!("cannot write to standard output: {error}"));
+    if code == ExitCode::SUCCESS { ExitCode::from(FAILED) } else { code }
+}
+
+fn run_command(commit: Option<&'static str>) -> ExitCode {
     let mut arguments = std::env::args_os();
     let program = arguments.next().unwrap_or_default();
     if Path::new(&program).file_name().is_some_and(|name| name == commands::memcached::NAME) {
@@ -134,7 +142,7 @@ fn help() -> ExitCode {
 
 /// Prints clap's multi-line usage error as a single line, and returns the usage exit code.
 fn report_usage_error(error: &clap::Error) -> ExitCode {
-    output::outcome::print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
+    print_error(&format!("{} (see --help)", in_one_line(&error.to_string())));
     ExitCode::from(USAGE)
 }
 

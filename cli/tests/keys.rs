@@ -1,6 +1,8 @@
 //! `memring keys` on real nodes that hold copies.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::process::Stdio;
 
 use serde_json::Value;
 
@@ -10,6 +12,25 @@ use crate::terminal::Terminal;
 fn store(node: &Node, requests: &str) {
     let answers = send_and_quit(node, requests);
     assert_eq!(answers.lines().filter(|line| *line != "HD").count(), 0, "{answers}");
+}
+
+#[test]
+fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
+    let node = lone_node();
+    store(&node, "ms key 5\r\nhello\r\n");
+
+    for words in [&["keys"][..], &["get", "key"], &["stats"]] {
+        let run = |out: Stdio| capture(memring(words).args(["--server", &node.address]).stdout(out));
+
+        let (code, _, errors) = run(File::create("/dev/full").unwrap().into());
+        assert_eq!(code, Some(1), "{words:?}");
+        assert!(errors.starts_with("memring: cannot write to standard output: No space left"), "{errors}");
+
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let (code, _, errors) = run(writer.into());
+        assert_eq!((code, errors.as_str()), (Some(0), ""), "{words:?}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! `memring keys`: lists the keys of a cache, each once.
 
 use std::ffi::OsString;
-use std::io::{BufWriter, IsTerminal, Write};
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -13,8 +13,8 @@ use crate::items::cache::Cache;
 use crate::items::copy::{BatchClient, now_ms};
 use crate::items::listing::ListedKey;
 use crate::items::progress::format_duration;
-use crate::output::json;
 use crate::output::outcome::{self, FAILED, Failure};
+use crate::output::{self, json};
 use crate::remote::servers::{self, Servers};
 
 const WRITE_BYTES: usize = 64 * 1024;
@@ -64,44 +64,81 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let pattern = matches.get_one::<OsString>("prefix").map_or(&b""[..], |pattern| pattern.as_encoded_bytes());
-    let as_json = json::is_enabled(matches);
     let cache = Cache::source(Servers::from_args(matches)?).await?;
-    // Listed times are by the server's clock.
-    let ahead_s = cache.time(0).await? as i64 - now_s();
+    let mut printer = KeyPrinter::new(matches, cache.time(0).await?);
+
     let mut listing = cache.list().await;
-    let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
-    let mut written = header(matches).map_or(Ok(()), |header| writeln!(out, "{header}"));
-    let mut is_empty = true;
     let mut clients: Vec<BatchClient<'_>> =
         (0..cache.origin_count()).map(|origin| BatchClient::new(&cache, origin)).collect();
-    let mut print = |listed: &Listed| {
-        is_empty = false;
-        let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
-        let text = if as_json { json::line(object(listed, now)) } else { line(listed, now) + "\n" };
-        out.write_all(text.as_bytes())
-    };
-    let (mut uncertain, mut is_done) = (Vec::new(), false);
-    // The reader may close the pipe at any time, which is not an error.
-    while written.is_ok() && !is_done {
-        match listing.next().await.map_err(|error| error.why)? {
-            Some(entry) if !is_match(pattern, &entry.listed.key) => {}
-            // A binary get would count as a use of the item, so keys that need one are not checked.
-            Some(entry) if entry.is_certain || needs_binary_protocol(&entry.listed.key) => {
-                written = print(&entry.listed)
-            }
-            Some(entry) => uncertain.push(entry),
-            None => is_done = true,
+    let mut uncertain = Vec::new();
+
+    while !output::has_ended() {
+        let Some(entry) = listing.next().await.map_err(|error| error.why)? else {
+            printer.print_all(hits(&uncertain, &mut clients).await?);
+            break;
+        };
+        if !is_match(pattern, &entry.listed.key) {
+            continue;
         }
-        if is_done || uncertain.len() == UNCERTAIN_KEYS_MAX {
-            written = hits(&uncertain, &mut clients).await?.into_iter().try_for_each(&mut print);
+
+        // A binary get would count as a use of the item, so keys that need one are not checked.
+        if entry.is_certain || needs_binary_protocol(&entry.listed.key) {
+            printer.print(&entry.listed);
+        } else {
+            uncertain.push(entry);
+        }
+
+        if uncertain.len() == UNCERTAIN_KEYS_MAX {
+            printer.print_all(hits(&uncertain, &mut clients).await?);
             uncertain.clear();
         }
     }
-    let _ = out.flush();
-    if is_empty && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
+
+    if !printer.has_printed_key && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
         outcome::print_error("no key matches; the only wildcard is *, and text without it is a prefix");
     }
     Ok(if listing.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+/// Writes a line for each key to standard output, in large pieces. The last piece is written when it is dropped.
+struct KeyPrinter {
+    as_json: bool,
+    /// How far the server's clock is ahead of this one. Listed times are by that clock.
+    server_ahead_s: i64,
+    unwritten: String,
+    has_printed_key: bool,
+}
+
+impl KeyPrinter {
+    fn new(matches: &ArgMatches, server_time_s: u64) -> Self {
+        Self {
+            as_json: json::is_enabled(matches),
+            server_ahead_s: server_time_s as i64 - now_s(),
+            unwritten: header(matches).map(|header| header + "\n").unwrap_or_default(),
+            has_printed_key: false,
+        }
+    }
+
+    fn print(&mut self, listed: &Listed) {
+        let now = u64::try_from(now_s() + self.server_ahead_s).unwrap_or_default();
+        self.unwritten += &if self.as_json { json::line(object(listed, now)) } else { line(listed, now) + "\n" };
+        self.has_printed_key = true;
+
+        if self.unwritten.len() >= WRITE_BYTES {
+            output::print(&self.unwritten);
+            self.unwritten.clear();
+        }
+    }
+
+    fn print_all(&mut self, keys: Vec<&Listed>) {
+        keys.into_iter().for_each(|listed| self.print(listed));
+    }
+}
+
+impl Drop for KeyPrinter {
+    fn drop(&mut self) {
+        output::print(&self.unwritten);
+    }
 }
 
 fn header(matches: &ArgMatches) -> Option<String> {

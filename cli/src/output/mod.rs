@@ -5,16 +5,31 @@ pub(crate) mod json;
 pub(crate) mod outcome;
 pub(crate) mod table;
 
-use std::io::Write;
+use std::io::{self, ErrorKind, Write};
+use std::sync::OnceLock;
 
-/// Writes to standard output. Errors are ignored, because the reader may close the pipe early
-/// (`memring status | head -1`).
+static FIRST_ERROR: OnceLock<io::Error> = OnceLock::new();
+
+/// Writes to standard output. An error does not interrupt the command's work: [`write_error`] returns it afterwards.
 pub(crate) fn print(text: &str) {
     print_bytes(text.as_bytes());
 }
 
 /// Like [`print()`], for bytes that may not be UTF-8.
 pub(crate) fn print_bytes(bytes: &[u8]) {
-    let mut out = std::io::stdout();
-    let _ = out.write_all(bytes).and_then(|()| out.flush());
+    let mut out = io::stdout();
+
+    if let Err(error) = out.write_all(bytes).and_then(|()| out.flush()) {
+        FIRST_ERROR.get_or_init(|| error);
+    }
+}
+
+/// Whether some output was not written, so that more of it is of no use.
+pub(crate) fn has_ended() -> bool {
+    FIRST_ERROR.get().is_some()
+}
+
+/// Returns why output was lost. A reader that closes the pipe early is no error (`memring status | head -1`).
+pub(crate) fn write_error() -> Option<&'static io::Error> {
+    FIRST_ERROR.get().filter(|error| error.kind() != ErrorKind::BrokenPipe)
 }
