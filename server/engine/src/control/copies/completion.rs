@@ -1,4 +1,13 @@
 //! The end of recovery: a copy that enough sources have sent loses its unproven entries, and then counts in quorums.
+//!
+//! A copy goes through three steps, and is *synced* after the last:
+//!
+//! 1. It is in `changed` whenever a source has sent more, or has become reachable or unreachable.
+//! 2. `check_changed` moves it to `fetched` once enough sources have sent it. If too few are left, the others continue
+//!    without them (a *re-founding*), and it waits in `refoundings` until they have all consented.
+//! 3. `complete_some` drops its unproven entries, in steps, and marks it as synced.
+//!
+//! None of this happens during the inquiry, in which a node finds out whether its saved copies are still usable.
 
 use litemap::LiteMap;
 use memring_cluster::now::Now;
@@ -56,6 +65,7 @@ impl LocalCopies {
 
     /// Tells recovery which sources were reachable at the last check, and are not now.
     fn note_gone_sources(&mut self, statuses: &LiteMap<Slot, SourceStatus>) {
+        // A saved or synced copy has entries that did not come from the source that has gone.
         let has_entries = |partition| {
             let has_no_other_state = !self.saved.may_keep(partition) && !self.shared.roles.is_synced(partition);
             has_no_other_state && self.shared.store.replication().digest(partition) != 0
