@@ -60,7 +60,10 @@ fn run_command(commit: Option<&'static str>) -> ExitCode {
         Ok(matches) => matches,
         Err(error) if error.use_stderr() => return report_usage_error(&error),
         // Help and version.
-        Err(shown) => shown.exit(),
+        Err(shown) => {
+            output::record(shown.print());
+            return ExitCode::SUCCESS;
+        }
     };
     match matches.subcommand() {
         Some(("serve", matches)) => commands::serve::run(matches, commit),
@@ -135,8 +138,7 @@ fn command() -> Command {
 }
 
 fn help() -> ExitCode {
-    // The reader may have closed the pipe.
-    let _ = command().print_help();
+    output::record(command().print_help());
     ExitCode::SUCCESS
 }
 

@@ -18,13 +18,18 @@ fn store(node: &Node, requests: &str) {
 fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
     let node = lone_node();
     store(&node, "ms key 5\r\nhello\r\n");
+    let full_disk = || Stdio::from(File::create("/dev/full").unwrap());
 
-    for words in [&["keys"][..], &["get", "key"], &["stats"]] {
+    for words in [&["keys"][..], &["get", "key"], &["stats"], &["keys", "--help"]] {
         let run = |out: Stdio| capture(memring(words).args(["--server", &node.address]).stdout(out));
 
-        let (code, _, errors) = run(File::create("/dev/full").unwrap().into());
+        let (code, _, errors) = run(full_disk());
         assert_eq!(code, Some(1), "{words:?}");
         assert!(errors.starts_with("memring: cannot write to standard output: No space left"), "{errors}");
+
+        let mut with_errors = memring(words);
+        with_errors.args(["--server", &node.address]).stdout(full_disk()).stderr(full_disk());
+        assert_eq!(with_errors.status().unwrap().code(), Some(1), "{words:?}");
 
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);

@@ -94,13 +94,14 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
     }
 
+    printer.flush();
     if !printer.has_printed_key && pattern.iter().any(|byte| b"?[^$".contains(byte)) {
         outcome::print_error("no key matches; the only wildcard is *, and text without it is a prefix");
     }
     Ok(if listing.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
-/// Writes a line for each key to standard output, in large pieces. The last piece is written when it is dropped.
+/// Writes a line for each key to standard output, in large pieces. A listing that fails prints what it has.
 struct KeyPrinter {
     as_json: bool,
     /// How far the server's clock is ahead of this one. Listed times are by that clock.
@@ -125,9 +126,13 @@ impl KeyPrinter {
         self.has_printed_key = true;
 
         if self.unwritten.len() >= WRITE_BYTES {
-            output::print(&self.unwritten);
-            self.unwritten.clear();
+            self.flush();
         }
+    }
+
+    fn flush(&mut self) {
+        output::print(&self.unwritten);
+        self.unwritten.clear();
     }
 
     fn print_all(&mut self, keys: Vec<&Listed>) {
@@ -137,7 +142,7 @@ impl KeyPrinter {
 
 impl Drop for KeyPrinter {
     fn drop(&mut self) {
-        output::print(&self.unwritten);
+        self.flush();
     }
 }
 

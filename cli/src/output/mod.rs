@@ -18,8 +18,12 @@ pub(crate) fn print(text: &str) {
 /// Like [`print()`], for bytes that may not be UTF-8.
 pub(crate) fn print_bytes(bytes: &[u8]) {
     let mut out = io::stdout();
+    record(out.write_all(bytes).and_then(|()| out.flush()));
+}
 
-    if let Err(error) = out.write_all(bytes).and_then(|()| out.flush()) {
+/// Records the result of a write to standard output.
+pub(crate) fn record(written: io::Result<()>) {
+    if let Err(error) = written {
         FIRST_ERROR.get_or_init(|| error);
     }
 }
