@@ -111,6 +111,17 @@ fn a_value_that_is_too_large_is_swallowed() {
 }
 
 #[test]
+fn a_very_long_get_keeps_the_white_space_at_the_end_of_a_key() {
+    let node = OneNode::start(Config::default());
+    let mut client = node.connect();
+    client.check("set a 0 0 1\r\n1\r\nset a\t 0 0 1\r\n2\r\n", "STORED\r\nSTORED\r\n");
+
+    for end in ["\r\n", " \r\n", "\n"] {
+        client.check(format!("get{} a\t{end}", " missing".repeat(100_000)), "VALUE a\t 0 1\r\n2\r\nEND\r\n");
+    }
+}
+
+#[test]
 fn a_connection_ends_after_what_it_is_owed() {
     let node = OneNode::start(Config::default());
     for (request, answer) in [

@@ -153,7 +153,8 @@ impl Connection {
             return Some(Stall::Input);
         }
         if let Some(end) = end {
-            self.parse_piece(now, &mut line, &bytes[..end]);
+            let words = &bytes[..end];
+            self.parse_piece(now, &mut line, words.strip_suffix(b"\r").unwrap_or(words));
             input.consume(end + 1);
             self.end_long_line(now, *line);
             return None;
@@ -183,10 +184,13 @@ impl Connection {
 
     /// Validates the keys of one piece and adds them to `line`.
     fn parse_piece(&self, now: Now, line: &mut LongLine, words: &[u8]) {
-        let words = words.trim_ascii_end();
-        if line.refused.is_some() || words.iter().all(|&byte| byte == b' ') {
+        // Only a space separates keys. Other white space is part of a key.
+        let Some(last) = words.iter().rposition(|&byte| byte != b' ') else { return };
+        let words = &words[..=last];
+        if line.refused.is_some() {
             return;
         }
+
         let command = Bytes::from([line.name, words, b"\r\n"].concat());
         let mut prefixed = Vec::new();
         let mut step = self.prefix_keys(parse_core(&command, &self.thread.handler.limits), &mut prefixed);
