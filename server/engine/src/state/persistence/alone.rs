@@ -7,7 +7,7 @@
 use bytes::Bytes;
 pub(crate) use memring_cluster::stop_time::StopTimeError;
 use memring_cluster::stop_time::{StopTime, new_ring_time};
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, UnixMillis, WallOffset};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, UnixMillis, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::FetchReply;
@@ -45,7 +45,7 @@ pub struct ItemLoader<'a> {
     shared: &'a Shared,
     /// The file's flushes, as it has them.
     flush: FlushState,
-    /// How far the new ring's time is ahead of the file's.
+    /// How far the new ring's time is ahead of the file's. It is added to each time of the file.
     shift: WallOffset,
     /// The last stamp before the stop.
     stamp_max: Stamp,
@@ -112,7 +112,7 @@ impl<'a> ItemLoader<'a> {
 
         for Stub { key, version, item, at } in stubs.into_iter().filter(|stub| self.accepts(stub.version)) {
             let Ok(key) = KeyRef::new(&key) else { continue };
-            let item = Item { expiry: item.expiry.on_wall(self.shift), ..item };
+            let item = Item { expiry: self.convert_expiry(item.expiry), ..item };
             if item.expiry.is_past(self.now) {
                 continue;
             }
@@ -128,7 +128,7 @@ impl<'a> ItemLoader<'a> {
             entry.version = self.convert_version(entry.version);
             access.accessed_s = self.shift.to_wall_second(access.accessed_s);
             if let BodyRef::Item(item) = &mut entry.body {
-                item.expiry = item.expiry.on_wall(self.shift);
+                item.expiry = self.convert_expiry(item.expiry);
             }
         }
 
@@ -150,13 +150,13 @@ impl<'a> ItemLoader<'a> {
         let pending = flush.pending.filter(|(_, at)| *at > done_until);
         let convert_paced = |paced: PacedFlush| PacedFlush {
             stamp: self.convert_stamp(paced.stamp),
-            from: self.shift.to_wall(paced.from),
+            from: self.convert_time(paced.from),
             ..paced
         };
 
         self.shared.flushes().merge(FlushState {
             floor: self.convert_stamp(flush.floor),
-            pending: pending.map(|(stamp, at)| (self.convert_stamp(stamp), self.shift.to_wall(at))),
+            pending: pending.map(|(stamp, at)| (self.convert_stamp(stamp), self.convert_time(at))),
             paced: flush.paced.map(convert_paced),
         });
     }
@@ -164,13 +164,22 @@ impl<'a> ItemLoader<'a> {
     /// Restores the delayed flushes of a table. The others have removed their items already.
     fn restore_prefix_flushes(&self, table: &PrefixTable) {
         for (prefix, stamp, at) in table.delayed() {
-            let flush = PrefixTable::single_delayed(prefix, self.convert_stamp(*stamp), self.shift.to_wall(*at));
+            let flush = PrefixTable::single_delayed(prefix, self.convert_stamp(*stamp), self.convert_time(*at));
             self.shared.flushes().merge_prefixes(&flush);
         }
     }
 
     fn accepts(&self, version: Version) -> bool {
         self.shared.persistence().accepts_saved(version)
+    }
+
+    /// Converts a time of the file to the new ring's time.
+    fn convert_time(&self, time: UnixMillis) -> UnixMillis {
+        self.shift.to_wall(time)
+    }
+
+    fn convert_expiry(&self, expiry: Expiry) -> Expiry {
+        expiry.on_wall(self.shift)
     }
 
     fn convert_version(&self, version: Version) -> Version {
@@ -180,8 +189,10 @@ impl<'a> ItemLoader<'a> {
     /// Lowers a stamp to the stop. It stays on its side of the file's flushes, which are lowered a little further.
     fn convert_stamp(&self, stamp: Stamp) -> Stamp {
         let bounds = [self.flush.floor, self.flush.paced.map_or(Stamp::ZERO, |paced| paced.stamp)];
-        let covering = bounds.iter().filter(|bound| stamp <= **bound).count();
-        stamp.min(Stamp(self.stamp_max.0 - covering as u64))
+
+        // One step below the stop for each flush that covers the stamp keeps the three groups of stamps apart.
+        let covering_flushes = bounds.iter().filter(|bound| stamp <= **bound).count();
+        stamp.min(Stamp(self.stamp_max.0 - covering_flushes as u64))
     }
 }
 
