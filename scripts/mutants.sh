@@ -498,8 +498,8 @@ mutant age_by_own_clock sim/wrong_clocks server/engine/src/state/persistence/hea
   'if let Some(stop) = self.alone_stop() {' \
   'memring_cluster::stop_time::StopTime::of_wall(self.written_at).check_age(wall, settings.remove_after)?; if let Some(stop) = self.alone_stop() {'
 mutant saved_stamps_stay_ahead sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
-  'stamp.min(Stamp(self.stamp_max.0 - covering as u64))' \
-  'stamp.max(Stamp(covering as u64))'
+  'stamp.min(Stamp(self.stamp_max.0 - covering_flushes as u64))' \
+  'stamp.max(Stamp(covering_flushes as u64))'
 mutant saved_flush_happens_again sim/wrong_clocks server/engine/src/state/persistence/alone.rs \
   '*at > done_until' \
   '*at > done_until || at.0 > 0'
