@@ -2,6 +2,8 @@
 //!
 //! This crate parses arguments and formats results. It must not know how a node works (`memring_daemon`).
 
+#![warn(clippy::print_stderr)]
+
 mod args;
 mod commands;
 mod items;

@@ -36,6 +36,9 @@ fn a_full_disk_fails_a_command_and_a_closed_pipe_does_not() {
         let (code, _, errors) = run(writer.into());
         assert_eq!((code, errors.as_str()), (Some(0), ""), "{words:?}");
     }
+
+    let miss = memring(&["get", "missing", "--server", &node.address]).stderr(full_disk()).status().unwrap();
+    assert_eq!(miss.code(), Some(1));
 }
 
 #[test]

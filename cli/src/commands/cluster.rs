@@ -13,6 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::output::outcome::{self, Failure};
+use crate::output::print_stderr;
 use crate::remote::http::AdminClient;
 use crate::remote::members::ClusterState;
 use crate::remote::tls::{NodeFiles, Trust};
@@ -160,7 +161,8 @@ impl LocalCluster {
             tokio::select! {
                 exit = exits.join_next() => {
                     let Some(exit) = exit else { return Err("all nodes that this command started have stopped".to_owned()) };
-                    eprintln!("memring: {}; the other nodes continue", exit.unwrap_or_else(|error| error.to_string()));
+                    let reason = exit.unwrap_or_else(|error| error.to_string());
+                    print_stderr(format_args!("memring: {reason}; the other nodes continue\n"));
                     if exits.is_empty() {
                         return Err("all nodes that this command started have stopped".to_owned());
                     }
@@ -209,7 +211,10 @@ impl LocalCluster {
     async fn welcome(self) {
         let ready = tokio::time::timeout(READY_TIMEOUT, self.wait_until_ready()).await;
         if ready.is_err() {
-            eprintln!("memring: not all nodes have found each other after {} s", READY_TIMEOUT.as_secs());
+            print_stderr(format_args!(
+                "memring: not all nodes have found each other after {} s\n",
+                READY_TIMEOUT.as_secs()
+            ));
         }
         crate::output::print(&format!("{}\n", self.instructions()));
     }
@@ -291,7 +296,7 @@ async fn forward_log(name: String, mut child: Child) -> String {
     if let Some(stderr) = child.stderr.take() {
         let mut lines = BufReader::new(stderr).lines();
         while let Ok(Some(line)) = lines.next_line().await {
-            eprintln!("{name} | {line}");
+            print_stderr(format_args!("{name} | {line}\n"));
         }
     }
     match child.wait().await {
@@ -305,6 +310,6 @@ async fn stop(stdins: Vec<ChildStdin>, mut exits: JoinSet<String>) {
     drop(stdins);
     let all = async { while exits.join_next().await.is_some() {} };
     if tokio::time::timeout(STOP_TIMEOUT, all).await.is_err() {
-        eprintln!("memring: some nodes did not stop in time; killing them");
+        print_stderr(format_args!("memring: some nodes did not stop in time; killing them\n"));
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::args::{keys, level};
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::{json, print};
+use crate::output::{json, print, print_stderr};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {
@@ -53,7 +53,7 @@ async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let mut code = ExitCode::SUCCESS;
     for (key, _) in keys.iter().zip(&deleted).filter(|(_, deleted)| !**deleted) {
-        eprintln!("memring: {}: not found", keys::escaped(key));
+        print_stderr(format_args!("memring: {}: not found\n", keys::escaped(key)));
         code = ExitCode::from(FAILED);
     }
     Ok(code)

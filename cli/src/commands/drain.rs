@@ -11,7 +11,7 @@ use memring_client::Error;
 use serde::{Deserialize, Serialize};
 
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::{json, print};
+use crate::output::{json, print, print_stderr};
 use crate::remote::admin::{TOKEN_HINT, admin_of, fetch_cluster, parse_error};
 use crate::remote::http::{AdminClient, describe_status};
 use crate::remote::servers::{self, Servers};
@@ -200,9 +200,9 @@ async fn drain(target: &DrainTarget, force: bool, style: ProgressStyle) -> Resul
             ));
         }
         None => {
-            eprintln!(
-                "{line_end}memring: {name} continues to drain; run the command again to watch it, or with --cancel"
-            );
+            print_stderr(format_args!(
+                "{line_end}memring: {name} continues to drain; run the command again to watch it, or with --cancel\n"
+            ));
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }

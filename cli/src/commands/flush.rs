@@ -11,7 +11,7 @@ use memring_client::{Connection, Error, Pipeline};
 use memring_daemon::config;
 
 use crate::output::outcome::{self, Failure, INTERRUPTED};
-use crate::output::{json, print};
+use crate::output::{json, print, print_stderr};
 use crate::remote::servers::{self, Servers};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -99,7 +99,7 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     tokio::select! {
         begun = begun => begun?,
         _ = tokio::signal::ctrl_c() => {
-            eprintln!("memring: stopped before a server answered; the flush may have started or not");
+            outcome::print_error("stopped before a server answered; the flush may have started or not");
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }
@@ -107,7 +107,7 @@ async fn flush(servers: &Servers, over: Option<u32>, as_json: bool) -> Result<Ex
     tokio::select! {
         done = watch(servers, &mut progress) => done?,
         _ = tokio::signal::ctrl_c() => {
-            eprintln!("{}memring: {}", progress.line_end(), progress.summary());
+            print_stderr(format_args!("{}memring: {}\n", progress.line_end(), progress.summary()));
             return Ok(ExitCode::from(INTERRUPTED));
         }
     }

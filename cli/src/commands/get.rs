@@ -9,7 +9,7 @@ use serde_json::{Map, json};
 
 use crate::args::{keys, level};
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::{json, print, print_bytes};
+use crate::output::{json, print, print_bytes, print_stderr};
 use crate::remote::servers;
 
 pub(crate) fn command() -> Command {
@@ -64,7 +64,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     }
     let mut code = ExitCode::SUCCESS;
     for (key, _) in found.iter().filter(|(_, value)| value.is_none()) {
-        eprintln!("memring: {}: not found", keys::escaped(key));
+        print_stderr(format_args!("memring: {}: not found\n", keys::escaped(key)));
         code = ExitCode::from(FAILED);
     }
     Ok(code)

@@ -8,6 +8,8 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 
+use crate::output::print_stderr;
+
 pub(crate) fn command() -> Command {
     Command::new("manual")
         .about("Write man pages to a directory")
@@ -27,7 +29,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("memring: cannot write the manual into {}: {error}", dir.display());
+            print_stderr(format_args!("memring: cannot write the manual into {}: {error}\n", dir.display()));
             ExitCode::FAILURE
         }
     }

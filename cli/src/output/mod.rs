@@ -5,6 +5,7 @@ pub(crate) mod json;
 pub(crate) mod outcome;
 pub(crate) mod table;
 
+use std::fmt::Arguments;
 use std::io::{self, ErrorKind, Write};
 use std::sync::OnceLock;
 
@@ -36,4 +37,9 @@ pub(crate) fn has_ended() -> bool {
 /// Returns why output was lost. A reader that closes the pipe early is no error (`memring status | head -1`).
 pub(crate) fn write_error() -> Option<&'static io::Error> {
     FIRST_ERROR.get().filter(|error| error.kind() != ErrorKind::BrokenPipe)
+}
+
+/// Writes to standard error. Unlike `eprint!`, it does not panic if that is a full disk or a closed pipe.
+pub(crate) fn print_stderr(text: Arguments<'_>) {
+    let _ = io::stderr().write_fmt(text);
 }

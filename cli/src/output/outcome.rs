@@ -1,6 +1,5 @@
 //! Exit codes, and the single line that a failed command prints to standard error.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use memring_daemon::config::printable;
@@ -65,8 +64,7 @@ pub(crate) fn exit_code(result: Result<ExitCode, Failure>) -> ExitCode {
 
 /// Prints an error or warning to standard error, as one line.
 pub(crate) fn print_error(why: &str) {
-    // Standard error may be on the same full disk as the output, and `eprintln!` would then panic.
-    let _ = writeln!(std::io::stderr(), "memring: {}", one_line(why));
+    super::print_stderr(format_args!("memring: {}\n", one_line(why)));
 }
 
 /// Characters kept at each end of a long message: one end names the input, the other says what is wrong with it.

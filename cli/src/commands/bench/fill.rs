@@ -7,6 +7,7 @@ use memring_client::{Answer, Connection, Limits, Pipeline, StoreVerb};
 
 use super::options::BenchPlan;
 use super::workload::RequestMix;
+use crate::output::print_stderr;
 use crate::remote::servers;
 
 const SETS_MAX: u64 = 1000;
@@ -68,13 +69,13 @@ impl<'a> FillProgress<'a> {
 
     fn show(&mut self, percent: u64) {
         if self.on_terminal && self.shown.replace(percent) != Some(percent) {
-            eprint!("\rfilling {}: {percent} %", self.server);
+            print_stderr(format_args!("\rfilling {}: {percent} %", self.server));
         }
     }
 
     fn end(&self) {
         if self.shown.is_some() {
-            eprint!("\r\x1b[K");
+            print_stderr(format_args!("\r\x1b[K"));
         }
     }
 }

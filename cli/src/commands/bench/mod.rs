@@ -59,7 +59,7 @@ use self::schedule::{Arrivals, Timeline, share};
 use self::transport::TlsState;
 use self::workload::RequestMix;
 use crate::output::outcome::{self, FAILED, Failure, INTERRUPTED};
-use crate::output::print;
+use crate::output::{print, print_stderr};
 use crate::remote::servers;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -105,7 +105,7 @@ async fn bench(plan: &BenchPlan) -> Result<ExitCode, Failure> {
         tokio::select! {
             filled = fill::fill(plan, &mix) => filled?,
             _ = tokio::signal::ctrl_c() => {
-                eprintln!("memring: stopped while filling; nothing was measured");
+                print_stderr(format_args!("memring: stopped while filling; nothing was measured\n"));
                 return Ok(ExitCode::from(INTERRUPTED));
             }
         }
@@ -285,14 +285,14 @@ impl StatusLine {
     fn new() -> Self {
         let on_terminal = io::stderr().is_terminal();
         if on_terminal {
-            eprint!("warming up");
+            print_stderr(format_args!("warming up"));
         }
         Self { on_terminal }
     }
 
     fn show(&mut self, line: &str) {
         if self.on_terminal {
-            eprint!("\r\x1b[K{line}");
+            print_stderr(format_args!("\r\x1b[K{line}"));
         }
     }
 

@@ -53,7 +53,7 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
         tokio::select! {
             done = rotation.run() => done.map(|()| ExitCode::SUCCESS).map_err(Failure::Failed),
             _ = tokio::signal::ctrl_c() => {
-                eprintln!("memring: stopped between two steps; the cluster runs on, and the same command continues");
+                outcome::print_error("stopped between two steps; the cluster runs on, and the same command continues");
                 Ok(ExitCode::from(INTERRUPTED))
             }
         }

@@ -12,7 +12,7 @@ use clap::{ArgMatches, Command};
 use memring_daemon::doctor::{DoctorFinding, DoctorNote, findings, notes, warnings};
 
 use crate::output::outcome::{self, FAILED, Failure};
-use crate::output::{json, print};
+use crate::output::{json, print, print_stderr};
 use crate::remote::servers::{self, Servers};
 
 pub(crate) fn command() -> Command {
@@ -48,9 +48,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         print(&if is_json { as_json(&found) } else { with_warnings(&found, visits.len(), &warnings) });
 
         // Scripts compare standard output with that of a healthy cluster.
-        notes(&visits).iter().for_each(|note| eprint!("{}", labelled("note", note, "\n  ")));
+        notes(&visits).iter().for_each(|note| print_stderr(format_args!("{}", labelled("note", note, "\n  "))));
         if is_json {
-            warnings.iter().for_each(|warning| eprint!("{}", labelled("warning", warning, "\n  ")));
+            warnings.iter().for_each(|warning| print_stderr(format_args!("{}", labelled("warning", warning, "\n  "))));
         }
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })

@@ -11,6 +11,8 @@ use std::os::unix::process::{CommandExt, parent_id};
 use std::path::Path;
 use std::process::{self, Command, ExitCode, Stdio};
 
+use crate::output::print_stderr;
+
 /// The environment variable that holds the id of the waiting parent process.
 const PARENT_VARIABLE: &str = "MEMRING_BACKGROUND_OF";
 
@@ -64,7 +66,7 @@ pub(super) fn detach(keeps_stderr: bool) {
         Ok::<_, io::Error>(())
     };
     if let Err(error) = redirect() {
-        eprintln!("-d: {error}");
+        print_stderr(format_args!("-d: {error}\n"));
     }
 }
 

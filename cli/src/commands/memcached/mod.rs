@@ -30,6 +30,7 @@ use memring_daemon::config::{self, Config, SystemUser};
 
 use self::translate::{Invocation, Translation, translate};
 use crate::commands::serve;
+use crate::output::print_stderr;
 
 /// The name under which the binary behaves as memcached.
 pub(crate) const NAME: &str = "memcached";
@@ -64,7 +65,7 @@ pub(crate) fn run(program: &str, arguments: Vec<OsString>, commit: Option<&'stat
     match start(program, arguments, commit) {
         Ok(code) => code,
         Err(UsageError { line, code }) => {
-            eprintln!("{program}: {}", crate::output::outcome::one_line(&line));
+            print_stderr(format_args!("{program}: {}\n", crate::output::outcome::one_line(&line)));
             ExitCode::from(code)
         }
     }
@@ -102,13 +103,15 @@ fn start(program: &str, arguments: Vec<OsString>, commit: Option<&'static str>) 
         return Ok(serve::run_node(&config, || background::detach(keeps_stderr)));
     }
     for warning in warnings {
-        eprintln!("{program}: {}", crate::output::outcome::one_line(&warning));
+        print_stderr(format_args!("{program}: {}\n", crate::output::outcome::one_line(&warning)));
     }
     if !daemon {
         return Ok(serve::run_node(&config, || {}));
     }
     if background::is_pid_1() {
-        eprintln!("{program}: -d: running in the foreground, because a container ends with its first process");
+        print_stderr(format_args!(
+            "{program}: -d: running in the foreground, because a container ends with its first process\n"
+        ));
         return Ok(serve::run_node(&config, || {}));
     }
     background::start().map_err(|error| UsageError::unknown(format!("-d: cannot start in the background: {error}")))
