@@ -111,13 +111,19 @@ fn a_value_that_is_too_large_is_swallowed() {
 }
 
 #[test]
-fn a_very_long_get_keeps_the_white_space_at_the_end_of_a_key() {
+fn a_long_get_keeps_the_white_space_at_the_end_of_a_key() {
     let node = OneNode::start(Config::default());
     let mut client = node.connect();
-    client.check("set a 0 0 1\r\n1\r\nset a\t 0 0 1\r\n2\r\n", "STORED\r\nSTORED\r\n");
+    client.check("set a 0 0 1\r\n1\r\n", "STORED\r\n");
 
-    for end in ["\r\n", " \r\n", "\n"] {
-        client.check(format!("get{} a\t{end}", " missing".repeat(100_000)), "VALUE a\t 0 1\r\n2\r\nEND\r\n");
+    for (key, end) in [("a\t", "\r\n"), ("a\t", " \r\n"), ("a\t", "\n"), ("a\r", "\r\n")] {
+        client.check(format!("set {key} 0 0 1\r\n2\r\n"), "STORED\r\n");
+
+        // The first line is split after it has been parsed, and the second while it arrives.
+        for misses in [1000, 100_000] {
+            let line = format!("get{} {key}{end}", " missing".repeat(misses));
+            client.check(line, format!("VALUE {key} 0 1\r\n2\r\nEND\r\n"));
+        }
     }
 }
 

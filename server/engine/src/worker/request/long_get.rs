@@ -79,7 +79,10 @@ pub struct LongGetPart {
 impl LongGet {
     /// Takes a command line that has been parsed, in which `words_before` words precede the keys.
     pub fn new(line: &Bytes, words_before: usize, part_keys: usize) -> Self {
-        let end = line.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r' | b' ')).map_or(0, |last| last + 1);
+        // A second carriage return is part of the last key.
+        let words = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n")).unwrap_or(line);
+        let end = words.iter().rposition(|&byte| byte != b' ').map_or(0, |last| last + 1);
+
         let mut start = 0;
         for _ in 0..words_before {
             start += word_len(&line[start..end]);
