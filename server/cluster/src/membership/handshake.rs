@@ -12,7 +12,7 @@ use memring_protocol::gossip::{NodeId, Packet, PacketFlags};
 use super::discovery::{JoinKind, JoinList};
 use super::foca_hooks::FocaOutput;
 use super::timers::TimerKind;
-use super::{Membership, MembershipEffect, PacketOutcome};
+use super::{Membership, MembershipEffect, PacketOutcome, RENEWAL_PAUSE};
 use crate::now::Mono;
 
 impl Membership {
@@ -187,11 +187,15 @@ impl Membership {
     /// Takes a later generation than `earlier`, a previous process at this address. If its clock was ahead, its
     /// generation is higher, and this node could otherwise never join.
     pub(super) fn supersede(&mut self, now: Mono, earlier: &NodeId, out: &mut Vec<MembershipEffect>) {
-        if self.has_just_renewed(now) || !earlier.win_addr_conflict(&self.me) {
+        // Other renewals do not delay this one. A node that knows `earlier` as failed causes one after each pause, and
+        // names `earlier` just afterwards.
+        let is_too_soon = self.superseded_at.is_some_and(|at| now.since(at) < RENEWAL_PAUSE);
+        if is_too_soon || !earlier.win_addr_conflict(&self.me) {
             return;
         }
 
         if let Some(generation) = earlier.generation.checked_add(1) {
+            self.superseded_at = Some(now);
             self.set_generation(now, generation, out);
         }
     }

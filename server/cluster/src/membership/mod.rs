@@ -171,6 +171,8 @@ pub struct Membership {
     me: NodeId,
     /// When this node last took a new generation.
     renewed_at: Option<Mono>,
+    /// When it last did so to get above another generation with its name.
+    superseded_at: Option<Mono>,
     participation: Participation,
     packets_refused: u64,
     packet_loss: PacketLoss,
@@ -208,6 +210,7 @@ impl Membership {
             is_foca_active: false,
             me: id,
             renewed_at: None,
+            superseded_at: None,
             participation: Participation::Running,
             packets_refused: 0,
             packet_loss: PacketLoss::default(),

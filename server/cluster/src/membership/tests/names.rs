@@ -87,6 +87,29 @@ fn of_two_that_start_together_one_survives() {
 }
 
 #[test]
+fn a_node_whose_clock_went_back_joins_through_a_node_that_has_missed_its_last_run() {
+    for seed in 0..SEEDS_OF_LONG {
+        // Node 0 is cut off for all of the second run of node 3, and is the first to answer its third.
+        let is_cut = |now: Mono, from: usize, to: usize| {
+            let misses_run = (at(20.0)..at(40.0)).contains(&now) && (from == 0 || to == 0);
+            misses_run || ((at(40.0)..at(41.0)).contains(&now) && from != 3 && to != 3)
+        };
+        let mut world = World::new(4, seed, Box::new(move |now, from, to| f64::from(is_cut(now, from, to))));
+        world.run_until(at(21.0));
+
+        world.start(3, 9_000_000, address(4));
+        world.act(3, |machine, now, out| machine.announce(now, address(2), out));
+        world.run_until(at(25.0));
+        world.nodes[3].machine = None;
+        world.run_until(at(40.0));
+
+        world.start(3, 5, address(4));
+        world.run_until(at(60.0));
+        assert!(world.is_whole(), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_restart_at_the_same_address_and_after_a_goodbye_waits_for_nobody() {
     for seed in 0..SEEDS_OF_LONG {
         let mut world = World::new(3, seed, lossless());
