@@ -1103,6 +1103,9 @@ mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/
 mutant isolated_copy_writes_first partial_failures/at_level_one_a_complete_copy server/engine/src/worker/write/unordered.rs \
   '    !will_come_back' \
   '    true'
+mutant late_attempt_outlives_flush flush/a_late_attempt server/engine/src/worker/write/apply.rs \
+  'if ctx.shared.flush_sync.has_flush_since(request.id) &&' \
+  'if false &&'
 
 # Replicas with different -I.
 mutant refused_set_keeps_old_value outages/a_set_that_only_some server/engine/src/worker/write/mod.rs \

@@ -47,6 +47,30 @@ fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
 }
 
 #[test]
+fn a_late_attempt_on_a_deposed_leader_does_not_bring_a_flushed_set_back() {
+    for (seed, flush) in (0..8).zip(["flush_all", "flush_prefix old"].into_iter().cycle()) {
+        let mut cluster = Cluster::started(ClusterOptions::default(), seed);
+        write_keys(&mut cluster, &ALL, "old");
+
+        // The first attempts wait in the paused node, and the retries go to a new leader.
+        cluster.pause(0);
+        for key in 0..KEYS {
+            cluster.request_line(1, key as u64, &format!("set old-{key} 0 0 1\r\nw"));
+        }
+        cluster.run_for(millis(600));
+        let answers = cluster.take_answers();
+        assert_eq!(answers.iter().filter(|answer| answer.response == Response::Stored).count(), KEYS, "seed {seed}");
+
+        cluster.request_line(2, 0, flush);
+        cluster.run_for(millis(10));
+        cluster.resume(0);
+        cluster.run_for(seconds(2));
+        assert_eq!(cluster.take_answers()[0].response, Response::Ok, "seed {seed}");
+        assert_flushed(&mut cluster, &ALL, "");
+    }
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_reaches_a_dead_node_when_it_returns() {
     for seed in 0..share_of(20, 5) {

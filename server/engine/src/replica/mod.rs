@@ -120,12 +120,19 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
             has_witnesses.then(|| Reply::Control(take_values(shared, now, &values)))
         }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
-        Request::Prefixes(request) => Some(Reply::Prefixes(shared.flushes().answer_prefix_request(&request))),
+        Request::Prefixes(request) => {
+            // The probe of a prefix flush has an empty table.
+            if request.table.is_empty() {
+                shared.flush_sync.note_probe(now);
+            }
+            Some(Reply::Prefixes(shared.flushes().answer_prefix_request(&request)))
+        }
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             Some(promise_all(shared, topology, epoch, &proposals))
         }
         Request::Control(ControlRequest::FlushProbe) => {
+            shared.flush_sync.note_probe(now);
             Some(Reply::Control(ControlReply::FlushStamp(shared.clock.latest())))
         }
         Request::Control(ControlRequest::FlushCommit(flush)) => {

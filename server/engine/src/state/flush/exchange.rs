@@ -20,12 +20,14 @@ impl Flushes<'_> {
     /// Merges another node's flush state. Later stamps of this node are above its flushes.
     pub(crate) fn merge(&self, flush: FlushState) {
         self.shared.clock.observe(flush.latest());
+        self.shared.flush_sync.note_flush(flush.latest());
         self.shared.store.merge_flush(flush);
     }
 
     /// Merges prefix flushes. Later stamps of this node are above them.
     pub(crate) fn merge_prefixes(&self, table: &PrefixTable) {
         self.shared.clock.observe(table.latest());
+        self.shared.flush_sync.note_flush(table.latest());
         self.shared.store.merge_prefixes(table);
     }
 

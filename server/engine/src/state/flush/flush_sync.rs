@@ -7,14 +7,20 @@
 //! stopped. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the leader.
 //!
 //! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself.
+//!
+//! A deposed leader may also get an attempt late, after its retry has been acknowledged and flushed. Its entry would have
+//! a stamp above the flush, and the flush has removed the version that outranks it. So a leader has its term confirmed
+//! before it applies a write that began before the last flush.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_cluster::now::Mono;
+use memring_messages::WriteId;
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::version::{SLOTS_MAX, Slot};
+use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use crate::state::Topology;
 
@@ -28,11 +34,30 @@ pub(crate) struct FlushSync {
     all: AtomicU64,
     /// By slot.
     each: Box<[AtomicU64]>,
+    /// The [`Stamp`] of the last flush that this node knows to have begun.
+    last_flush: AtomicU64,
 }
 
 impl FlushSync {
     pub(in crate::state) fn new() -> Self {
-        Self { all: AtomicU64::new(0), each: (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect() }
+        let each = (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect();
+        Self { all: AtomicU64::new(0), each, last_flush: AtomicU64::new(0) }
+    }
+
+    /// Records a flush with this stamp.
+    pub(crate) fn note_flush(&self, stamp: Stamp) {
+        self.last_flush.fetch_max(stamp.0, Ordering::Relaxed);
+    }
+
+    /// Records that a flush has begun, and will get its stamp in a moment.
+    pub(crate) fn note_probe(&self, now: UnixMillis) {
+        self.note_flush(Stamp::end_of(now.0));
+    }
+
+    /// Whether a flush may have begun since this write did.
+    #[inline]
+    pub(crate) fn has_flush_since(&self, write: WriteId) -> bool {
+        write.0.0 <= self.last_flush.load(Ordering::Relaxed) && write != WriteId::NONE
     }
 
     /// Records that a member has sent its flush state, in reply to a query sent at `sent`.

@@ -118,6 +118,8 @@ impl Commands {
             return ctx.effects.push(Effect::Respond(ticket, refusal));
         }
 
+        ctx.shared.flush_sync.note_probe(ctx.cluster_time());
+
         let members = layout.config.members.len();
         let needed = majority(members);
         let waiting = reachable_others(ctx);

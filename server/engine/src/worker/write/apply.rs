@@ -138,6 +138,11 @@ impl<'a> OrderedWrite<'a, '_> {
             return (Keep, ApplyResult::Deposed);
         }
 
+        // The attempt may be late, and its retry flushed already. A lookup shows whether the term still holds.
+        if ctx.shared.flush_sync.has_flush_since(request.id) && self.lookup_of_term().is_none() {
+            return (Keep, ApplyResult::NeedsLookup);
+        }
+
         let is_retry = request.retry.is_some();
         let ignores_old = request.mutations.one().is_some_and(is_blind) && !is_retry;
         let Some(prior) = self.prior_state(held, ignores_old) else { return (Keep, ApplyResult::NeedsLookup) };
@@ -179,13 +184,17 @@ impl<'a> OrderedWrite<'a, '_> {
             return Some(PriorState { findings: Findings::LOCAL, parent: local_parent(ctx, key, held, term) });
         }
 
-        let lookup = self.lookup.filter(|lookup| lookup.ballot == term.ballot)?;
+        let lookup = self.lookup_of_term()?;
         if lookup.is_outdated(ctx, key) || lookup.is_worth_repeating(ctx, key, held) {
             return None;
         }
 
         let findings = lookup.findings(ctx, key, held);
         Some(PriorState { parent: lookup.parent(held, &findings), findings })
+    }
+
+    fn lookup_of_term(&self) -> Option<&'a LeaderLookup> {
+        self.lookup.filter(|lookup| lookup.ballot == self.term.ballot)
     }
 
     /// Returns what to do instead of running the commands, or `None` if they can run while the old value is only on disk.
