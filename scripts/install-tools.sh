@@ -41,8 +41,8 @@
 #   interface  PyYAML (PyPI, in .tools/interface), and Helm 3 as for charts
 #   helm     only Helm 3, as for charts
 #   java     a JDK and Maven (Debian) where there are none; they are large, so clients does not install them
-#   llvm     the tools of the LLVM version that rustc uses (conda-forge), in .tools/llvm, for scripts/pgo.sh
-#   arm      a C compiler for Arm, qemu's user mode and faketime (Debian), and the source of Rust's standard library (conda-forge)
+#   llvm     the tools of the LLVM version that rustc uses (rustup), for scripts/pgo.sh
+#   arm      a C compiler for Arm, qemu's user mode and faketime (Debian), and the source of Rust's standard library (rustup)
 #   musl     musl and a C++ compiler (Debian), and that source
 #   macos    Zig, as a C compiler for macOS (conda-forge), and that source
 # Packages of conda-forge need micromamba on the PATH.
@@ -629,7 +629,7 @@ if wants packages; then
   install_cargo_deb
 fi
 if wants arm || wants musl || wants macos; then
-  install_conda "$tools/rust-src" "rust-src=$(rustc --version | cut -d ' ' -f 2)"
+  [ -d "$(rustc --print sysroot)/lib/rustlib/src/rust" ] || quietly rustup component add rust-src
 fi
 if wants macos; then
   install_conda "$tools/zig" "zig=$zig_version"
@@ -647,7 +647,7 @@ if wants kubernetes; then
   install_kubernetes
 fi
 if wants llvm; then
-  install_conda "$tools/llvm" "llvm-tools=$(rustc --version --verbose | sed -nE 's/^LLVM version: ([0-9]+).*/\1/p')"
+  [ -x "$(rustc --print target-libdir)/../bin/llvm-profdata" ] || quietly rustup component add llvm-tools
 fi
 if wants prometheus; then
   install_prometheus

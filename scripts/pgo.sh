@@ -19,7 +19,7 @@ build() {
 
   build "-Cprofile-generate=$folder/profiles"
   scripts/pgo-train.py "$binary"
-  .tools/llvm/bin/llvm-profdata merge --output "$folder/memring.profdata" "$folder/profiles"
+  "$(rustc --print target-libdir)/../bin/llvm-profdata" merge --output "$folder/memring.profdata" "$folder/profiles"
 
   build "-Cprofile-use=$folder/memring.profdata"
 } >&2

@@ -18,13 +18,12 @@ fi
 scripts/install-tools.sh "$1"
 tools=$(realpath .tools)
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-rust_source=$tools/rust-src/lib/rustlib/src/rust
+rust_source=$(rustc --print sysroot)/lib/rustlib/src/rust
 
-# build TARGET PACKAGE ARGUMENT…: the standard library is built from source, so that this needs no rustup.
-# RUSTC_BOOTSTRAP stands in for a nightly toolchain, and the other variable is cargo's only setting for the place of that source.
+# build TARGET PACKAGE ARGUMENT…: the standard library is built from source, so that one component serves all targets.
+# RUSTC_BOOTSTRAP stands in for a nightly toolchain.
 build() {
-  RUSTC_BOOTSTRAP=1 __CARGO_TESTS_ONLY_SRC_ROOT=$rust_source/library \
-    CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off \
+  RUSTC_BOOTSTRAP=1 CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_LTO=off \
     cargo rustc --locked --release -Zbuild-std=std,panic_abort --target-dir "$target/cross" --target "$1" --package "${@:2}"
 }
 
