@@ -1,6 +1,5 @@
 //! `Client::get_or_load` on a real node and on memcached: cancelled loads, and changes during a load.
 
-use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::task::Poll;
@@ -38,7 +37,7 @@ async fn on_both_servers(test: impl AsyncFn(Client, Client)) {
 }
 
 async fn load(client: &Client, key: &str, loading: Loading, value: &'static str) -> Bytes {
-    let Ok(value) = client.get_or_load(key, loading, async || Ok::<_, Infallible>(value)).await;
+    let Ok(value) = client.get_or_load(key, loading, async || Ok::<_, !>(value)).await;
     value
 }
 
@@ -51,7 +50,7 @@ async fn cancel_load(client: &Client, key: &str, loading: Loading) {
     let (started, has_started) = oneshot::channel();
     let loader = async || {
         started.send(()).expect("the test waits");
-        pending::<Result<Bytes, Infallible>>().await
+        pending::<Result<Bytes, !>>().await
     };
     tokio::select! {
         value = client.get_or_load(key, loading, loader) => panic!("{value:?}"),
@@ -135,7 +134,7 @@ async fn a_load_that_outlasts_its_lease_is_stored() {
     on_both_servers(async |first, second| {
         let loader = async || {
             sleep(Duration::from_secs(7)).await;
-            Ok::<_, Infallible>("slow")
+            Ok::<_, !>("slow")
         };
         first.get_or_load("k", Loading::keep_for(HOUR), loader).await.expect("loaded");
         assert_eq!(stored(&second, "k").await.expect("stored"), "slow");

@@ -52,7 +52,7 @@ impl Receiver {
         let (seen, (_stop, stopped)) = (Arc::clone(&requests), tokio::sync::oneshot::channel());
         let accept = async move {
             let listener = tokio::net::TcpListener::from_std(listener).expect("a listener");
-            for connection in 0.. {
+            for connection in 0..usize::MAX {
                 let (stream, _) = listener.accept().await.expect("a connection");
                 // Each connection lasts until the node ends it.
                 let _ = match &tls {

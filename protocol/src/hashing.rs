@@ -50,7 +50,7 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     let mut words = [u32x4::ZERO; 80];
     for (at, word) in words[..16].iter_mut().enumerate() {
         let word_in = |lane: usize| word_of(&blocks[lane], at);
-        *word = u32x4::new([word_in(0), word_in(1), word_in(2), word_in(3)]);
+        *word = u32x4::from_array([word_in(0), word_in(1), word_in(2), word_in(3)]);
     }
     for at in 16..80 {
         words[at] = (words[at - 3] ^ words[at - 8] ^ words[at - 14] ^ words[at - 16]).rotated::<1>();
@@ -100,12 +100,12 @@ fn schedule(block: &[u8; 64]) -> [Wrapping<u32>; 80] {
     // Substituting the recurrence into itself makes four consecutive words independent of each other, so they are
     // computed together.
     for at in (32..80).step_by(4) {
-        let four = |at: usize| u32x4::new([words[at], words[at + 1], words[at + 2], words[at + 3]]);
+        let four = |at: usize| u32x4::from_array([words[at], words[at + 1], words[at + 2], words[at + 3]]);
         let next = four(at - 6) ^ four(at - 16) ^ four(at - 28) ^ four(at - 32);
         words[at..at + 4].copy_from_slice(&next.rotated::<2>().to_array());
     }
     for (at, four) in words.as_chunks_mut().0.iter_mut().enumerate() {
-        *four = (u32x4::new(*four) + u32x4::splat(CONSTANTS[at / 5])).to_array();
+        *four = (u32x4::from_array(*four) + u32x4::splat(CONSTANTS[at / 5])).to_array();
     }
     words.map(Wrapping)
 }

@@ -88,7 +88,7 @@ impl fmt::Display for NodeName {
 
 impl fmt::Debug for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &self.0)
+        write!(f, "{:?}", self.0)
     }
 }
 

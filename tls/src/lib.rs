@@ -68,6 +68,7 @@ pub fn random_bytes<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
     filled.map(|()| bytes).map_err(|_| std::io::Error::other("the system has no random numbers"))
 }
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds with a C compiler alone")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

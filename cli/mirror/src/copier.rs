@@ -1,7 +1,6 @@
 //! Lists the keys that exist in the source, and adds them to the changes. They take the same way to the target, so the
 //! copy cannot replace a newer value.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -16,7 +15,7 @@ const WAIT_FOR_SENDER: Duration = Duration::from_millis(10);
 /// The pause after a failed listing, because each attempt makes all nodes list their keys from the start.
 const LIST_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
-pub(crate) async fn run(mirror: &Mirror, mut pace: impl AsyncFnMut(usize, u64)) -> Infallible {
+pub(crate) async fn run(mirror: &Mirror, mut pace: impl AsyncFnMut(usize, u64)) -> ! {
     loop {
         if let Err(why) = list(mirror, &mut pace).await {
             mirror.warn("cannot list the keys", &why);

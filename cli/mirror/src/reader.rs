@@ -1,7 +1,6 @@
 //! Polls the feeds of all members of the source, in rounds. A silent member delays no other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ pub(crate) async fn subscribe(source: &Cluster, policy: &Policy) -> Result<Subsc
     Ok(Subscription { now, copies: page.copies, failure: results.into_iter().find_map(Result::err) })
 }
 
-pub(crate) async fn run(mirror: &Rc<Mirror>) -> Infallible {
+pub(crate) async fn run(mirror: &Rc<Mirror>) -> ! {
     let mut reader = Reader::default();
     loop {
         let began = Instant::now();

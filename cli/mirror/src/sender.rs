@@ -1,7 +1,6 @@
 //! Sends the batches to the target, one at a time, each until the target has answered.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +20,7 @@ const VALUE_ATTEMPTS_MAX: u32 = 2;
 /// A flush runs alone on its connection, and takes over a second while a node of the target is away.
 const PARALLEL_FLUSHES_MAX: usize = 16;
 
-pub(crate) async fn run(mirror: &Mirror) -> Infallible {
+pub(crate) async fn run(mirror: &Mirror) -> ! {
     let mut sender =
         Sender { mirror, link: Link::default(), flush_links: Default::default(), values: ValueReader::default() };
     loop {

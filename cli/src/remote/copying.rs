@@ -33,7 +33,7 @@ struct Sample {
 }
 
 /// Calls `on_progress` whenever more has been copied, until the future is dropped.
-pub(crate) async fn watch(admin: &AdminClient, on_progress: impl Fn()) -> std::convert::Infallible {
+pub(crate) async fn watch(admin: &AdminClient, on_progress: impl Fn()) -> ! {
     let mut last = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -68,7 +68,7 @@ impl Connection {
             // Older versions of memcached, such as 1.6.18, begin their list at once.
             let is_listed = &line[..] == b"END" || line.starts_with(b"key=");
             if is_listed || &line[..] == b"OK" {
-                dump.first = Some(line).filter(|_| is_listed);
+                dump.first = is_listed.then_some(line);
                 return Ok(dump);
             }
             if let Some(message) = line.strip_prefix(b"SERVER_ERROR ") {

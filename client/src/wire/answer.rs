@@ -244,7 +244,7 @@ fn meta_value(flags: &[u8], value: &[u8]) -> Option<Value> {
 /// Parses the answer to a read with a lease: the right to load the value. The flag `W` says that this client has won
 /// the lease, and `Z` that another one holds it. For a missing key, the server creates an empty item as a placeholder.
 fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
-    let [won, lost] = [b'W', b'Z'].map(|letter| meta_flag(flags, letter).is_some());
+    let [won, lost] = b"WZ".map(|letter| meta_flag(flags, letter).is_some());
     let is_placeholder = value.is_empty() && (won || lost);
     let value = (!is_placeholder).then(|| Bytes::copy_from_slice(value));
     Some(Leased { value, won, cas: parsed(meta_flag(flags, b'c')?)? })

@@ -231,7 +231,7 @@ impl State {
                 };
                 let nodes: Vec<String> = self.nature.cluster.iter().map(node).collect();
                 let text = format!("1\n{}\n", nodes.join(" "));
-                put_config("cluster", Some(&*text).filter(|_| !nodes.is_empty()), out);
+                put_config("cluster", (!nodes.is_empty()).then_some(&*text), out);
             }
             _ => out.extend_from_slice(b"ERROR\r\n"),
         }

@@ -34,7 +34,7 @@ impl HybridClock {
         let first = |latest: u64| Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot));
         let last = |latest: u64| first(latest).0 + (count as u64 - 1) * STAMP_STEP;
 
-        let previous = self.latest.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |latest| Some(last(latest)));
+        let previous = self.latest.try_update(Ordering::Relaxed, Ordering::Relaxed, |latest| Some(last(latest)));
         Stamp(last(previous.expect("the update always gives a value")))
     }
 

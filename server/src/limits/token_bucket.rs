@@ -77,7 +77,7 @@ impl RateLimiter {
         let latest = now.saturating_add(self.rate.refill_ns_max);
         // Move the time at which the bucket is full forward by the cost, up to the debt limit and never backwards.
         let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(latest.max(until)));
-        let _ = self.full_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
+        let _ = self.full_at_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, spend);
     }
 
     /// Whether the bucket is full, and so equivalent to a new one.

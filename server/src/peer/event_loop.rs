@@ -10,7 +10,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -224,7 +223,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get().min(until) })
     }
 
-    pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
+    pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<!> {
         #[expect(
             deprecated,
             reason = "the new constructor is unsafe; this future holds the reactor, which owns the descriptor"

@@ -36,7 +36,7 @@ impl Budget {
     fn try_claim(&self, bytes: usize) -> bool {
         let limit = self.limit_bytes.load(Ordering::Relaxed);
         let add = |claimed: usize| claimed.checked_add(bytes).filter(|sum| *sum <= limit);
-        self.claimed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        self.claimed_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 }
 

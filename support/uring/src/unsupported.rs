@@ -1,6 +1,5 @@
 //! A stand-in for [`Ring`] on systems without io_uring.
 
-use std::convert::Infallible;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
 use std::time::Duration;
@@ -8,7 +7,7 @@ use std::time::Duration;
 use crate::{RingEvent, WriteResult};
 
 /// A ring that can never be created.
-pub struct Ring(Infallible);
+pub struct Ring(!);
 
 #[expect(missing_docs, reason = "see `ring`")]
 impl Ring {

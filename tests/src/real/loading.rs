@@ -3,7 +3,6 @@
 //! The clients first run in separate processes, then as independent clients in this process, where more can be
 //! observed.
 
-use std::convert::Infallible;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -180,7 +179,7 @@ async fn get_everywhere(
         let load = async || {
             loads.fetch_add(1, Ordering::Relaxed);
             sleep(LOAD).await;
-            Ok::<_, Infallible>(value)
+            Ok::<_, !>(value)
         };
         client.get_or_load(key, loading, load).await
     };
@@ -193,7 +192,7 @@ async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Lo
         let load = async || {
             loads.fetch_add(1, Ordering::Relaxed);
             sleep(LOAD).await;
-            Ok::<_, Infallible>(vec![4, 2])
+            Ok::<_, !>(vec![4, 2])
         };
         client.typed().get_or_load(key, loading, load).await
     };
@@ -201,7 +200,7 @@ async fn get_typed_everywhere(clients: &[Client], key: &'static str, loading: Lo
 }
 
 /// Runs `get` in all tasks of all clients, and returns the number of loads and the results.
-async fn in_all_tasks<T: Send + 'static, F: Future<Output = Result<T, Infallible>> + Send + 'static>(
+async fn in_all_tasks<T: Send + 'static, F: Future<Output = Result<T, !>> + Send + 'static>(
     clients: &[Client],
     get: impl Fn(Client, Arc<AtomicUsize>) -> F,
 ) -> (usize, Vec<T>) {

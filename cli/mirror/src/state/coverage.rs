@@ -201,7 +201,7 @@ impl Coverage {
         }
 
         // The ring of the last round was without it, so it took no writes until then.
-        let absent_from = if is_new { Some(watermark).filter(|_| new_epochs > 0) } else { log.member.left };
+        let absent_from = if is_new { (new_epochs > 0).then_some(watermark) } else { log.member.left };
         let has_returned = member.left.is_none_or(|left| left > last_round && new_epochs >= RETURN_EPOCHS);
         if let Some(from) = absent_from.filter(|_| has_returned) {
             log.cover(from, last_round);

@@ -1,7 +1,6 @@
 //! Tells the operator what happens: a line for each event, and in a terminal a line with the progress.
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use memring_client::Partition;
@@ -26,7 +25,7 @@ impl Display {
         Self { policy, progress: RefCell::new(CopyProgress::new(false)), reported: Cell::default() }
     }
 
-    pub(super) async fn run(&self, mirror: &Mirror) -> Infallible {
+    pub(super) async fn run(&self, mirror: &Mirror) -> ! {
         loop {
             sleep(UPDATE_EVERY).await;
             let status = mirror.status();

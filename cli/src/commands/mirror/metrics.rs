@@ -1,6 +1,5 @@
 //! Serves a mirror's `/metrics` for Prometheus.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,8 +19,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(status: Rc<dyn Fn() -> Status>, listener: Option<&TcpListener>) -> Infallible {
-    let Some(listener) = listener else { return std::future::pending().await };
+pub(super) async fn run(status: Rc<dyn Fn() -> Status>, listener: Option<&TcpListener>) -> ! {
+    let Some(listener) = listener else { std::future::pending::<!>().await };
 
     let mut connections = JoinSet::new();
     loop {

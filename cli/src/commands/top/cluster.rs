@@ -235,7 +235,7 @@ impl ClusterMonitor {
 
     /// Returns a row for each node; callers sort them.
     pub(super) fn rows(&self) -> Vec<NodeRow> {
-        let seen_at = Some(self.seen_at).filter(|_| self.sources.error().is_none());
+        let seen_at = self.sources.error().is_none().then_some(self.seen_at);
         self.nodes.values().map(|node| node.row(seen_at)).collect()
     }
 

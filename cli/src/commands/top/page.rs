@@ -57,7 +57,9 @@ pub(super) fn summary(node: &NodeMonitor, row: &NodeRow) -> Vec<String> {
         |(shown, name)| Some(format!("{shown} {}", spaced_micros(parse_stat(node.stats(StatsGroup::Latency)?, name)?)));
     let mut pieces = Vec::new();
     pieces.extend(node.address().map(|(address, _)| sanitize(address.as_bytes())));
-    pieces.extend(Some(format!("zone {}", row.zone)).filter(|_| !row.zone.is_empty()));
+    if !row.zone.is_empty() {
+        pieces.push(format!("zone {}", row.zone));
+    }
     pieces.extend(count_of("uptime").map(|seconds| format!("up {}", age(Duration::from_secs(seconds)))));
     pieces.extend(count_of("curr_connections").map(|connections| format!("connections {connections}")));
     pieces.extend([("memory", Column::Memory), ("items", Column::Items), ("ops/s", Column::Operations)].map(cell));

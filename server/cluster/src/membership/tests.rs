@@ -387,8 +387,8 @@ fn a_restart_at_another_address_replaces_the_old_process() {
             world.run_until(world.now.after(Duration::from_secs(10)));
             assert!(world.is_whole(), "incarnation {restart}, seed {seed}");
             let machine = world.nodes[2].machine.as_ref().expect("started");
-            for node in 0..2 {
-                let members = world.nodes[node].machine.as_ref().expect("it runs").members();
+            for node in &world.nodes[..2] {
+                let members = node.machine.as_ref().expect("it runs").members();
                 let seen = members.map(|member| member.id).find(|id| id.name == name(2));
                 assert_eq!(seen.as_ref(), Some(machine.me()), "incarnation {restart}, seed {seed}");
             }

@@ -1,7 +1,6 @@
 //! Tells the nodes of `--join` that this node is loading its saved items, so that they neither found a ring without it
 //! nor remove it from theirs.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ const LOOKUP_EVERY: Duration = Duration::from_secs(5);
 
 impl Process {
     /// Reports the progress of the restore until the future is dropped.
-    pub(super) async fn report_loading(&self, config: &Config, gossip: &SecureGossipSocket) -> Infallible {
+    pub(super) async fn report_loading(&self, config: &Config, gossip: &SecureGossipSocket) -> ! {
         tokio::time::sleep(NOTICE_EVERY).await;
 
         // Each target has its own loop, so that a name without an answer does not hold back the notices to others.
@@ -45,7 +44,7 @@ impl Process {
         }
     }
 
-    async fn send_notices(&self, addresses: &[SocketAddr], gossip: &SecureGossipSocket) -> Infallible {
+    async fn send_notices(&self, addresses: &[SocketAddr], gossip: &SecureGossipSocket) -> ! {
         let settings = self.shared.settings();
         let envelope = Envelope::new(&settings.cluster);
 
@@ -62,7 +61,7 @@ impl Process {
 }
 
 /// Receives packets only so that the socket answers the challenges of sealed gossip. The senders repeat all others.
-async fn discard_packets(gossip: &SecureGossipSocket) -> Infallible {
+async fn discard_packets(gossip: &SecureGossipSocket) -> ! {
     let mut packet = vec![0; PACKET_BYTES_MAX];
     loop {
         let _ = gossip.recv_from(&mut packet).await;

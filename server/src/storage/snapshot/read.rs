@@ -353,7 +353,8 @@ impl PageIndex {
                 if page.offset + 8 == length || index.last_page.is_some() {
                     file.read_exact_at(&mut count, page.offset)?;
                 }
-                index.items = Some(u64::from_le_bytes(count)).filter(|_| crc32fast::hash(&count) == page.checksum);
+                let is_intact = crc32fast::hash(&count) == page.checksum;
+                index.items = is_intact.then_some(u64::from_le_bytes(count));
                 break;
             }
             at = page.offset + u64::from(page.length);

@@ -7,7 +7,6 @@
 
 mod symbols;
 
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
@@ -35,7 +34,7 @@ const LOCK_FREE_SYMBOL: &[u8] = b"_dl_find_object";
 const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 
 /// Samples until `time` has passed, or until the sender of `cancelled` is dropped.
-pub(super) fn sample(time: Duration, cancelled: &Receiver<Infallible>) -> Result<Profile, String> {
+pub(super) fn sample(time: Duration, cancelled: &Receiver<!>) -> Result<Profile, String> {
     // Global, because the signal handler is.
     static OVERFLOW_DIR: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let dir = OVERFLOW_DIR

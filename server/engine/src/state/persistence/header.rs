@@ -133,8 +133,9 @@ impl SnapshotHeader {
         bytes[..16].copy_from_slice(&MAGIC);
         bytes[16..18].copy_from_slice(&self.version.to_le_bytes());
         bytes[18..20].copy_from_slice(&self.attempts.to_le_bytes());
-        for (into, number) in bytes[CHECKSUMMED].chunks_exact_mut(8).zip(numbers.into_iter().chain(paced)) {
-            into.copy_from_slice(&number.to_le_bytes());
+        let (fields, _) = bytes[CHECKSUMMED].as_chunks_mut();
+        for (field, number) in fields.iter_mut().zip(numbers.into_iter().chain(paced)) {
+            *field = number.to_le_bytes();
         }
         let sum = crc32fast::hash(&bytes[CHECKSUMMED]);
         bytes[CHECKSUMMED.end..].copy_from_slice(&sum.to_le_bytes());

@@ -404,7 +404,9 @@ impl<'a> SectionLoader<'a> {
 }
 
 fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
-    for mut fields in marks.chunks_exact(MARK_BYTES) {
+    let (records, _) = marks.as_chunks::<MARK_BYTES>();
+    for record in records {
+        let mut fields = record.as_slice();
         let partition = Partition::new(fields.get_u16_le()).ok_or(LoadError::Section)?;
         let promised = Ballot(fields.get_u64_le());
         let mark = EvictionMark { ballot: Ballot(fields.get_u64_le()), stamp: Stamp(fields.get_u64_le()) };
