@@ -50,18 +50,18 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=$(realpath .tools)
-wanted="pymemcache==4.0.0 pylibmc==1.6.3 python-binary-memcached==0.33.0 PyYAML==6.0.3"
-survive_wanted="pymemcache==4.0.0 matplotlib==3.11.2 PyYAML==6.0.3"
-applications_wanted="Django==5.2.20 django-ratelimit==4.1.0 gunicorn==27.0.1 $wanted oslo.cache==4.4.0 python-memcached==1.62"
-go_version=1.26.3
+wanted="pymemcache==4.0.0 pylibmc==1.8.0 python-binary-memcached==0.33.0 PyYAML==6.0.5"
+survive_wanted="pymemcache==4.0.0 matplotlib==3.11.2 PyYAML==6.0.5"
+applications_wanted="Django==6.1.4 django-ratelimit==4.1.0 gunicorn==27.0.1 $wanted oslo.cache==4.4.1 python-memcached==1.62"
+go_version=1.27
 zig_version=0.13.0
 helm_3_version=3.19.0
 # 4.2 renders more blank lines than Helm 3, and tests/chart compares their output.
 helm_4_version=4.1.3
 spymemcached_version=2.12.3
-charts_wanted="kubernetes-validate==1.37.0 PyYAML==6.0.3"
+charts_wanted="kubernetes-validate==1.37.0 PyYAML==6.0.5"
 linters_wanted="ruff==0.17.8 mypy==2.5.0"
-interface_wanted="PyYAML==6.0.3"
+interface_wanted="PyYAML==6.0.5"
 cargo_fuzz_version=0.13.2
 cargo_deb_version=3.8.0
 cargo_deny_version=0.19.0
@@ -559,7 +559,7 @@ PYTHON
 # The Rust side brings its own pieces with rustup, where rustup is there.
 install_rust_components() {
   if ! command -v cargo >/dev/null; then
-    echo "install-tools: no cargo on the PATH: install Rust 1.95 or newer first" >&2
+    echo "install-tools: no cargo on the PATH: install Rust 1.100 or newer first" >&2
     exit 1
   fi
   if cargo fmt --version >/dev/null 2>&1 && cargo clippy --version >/dev/null 2>&1; then return; fi

@@ -62,7 +62,7 @@ lint_scripts() {
     step "shellcheck" shellcheck --external-sources -- "${shell[@]}"
   fi
   if [ "${#python[@]}" -gt 0 ]; then
-    step "ruff" .tools/linters/bin/ruff check --no-cache -- "${python[@]}"
+    step "ruff" .tools/linters/bin/ruff check --no-cache --target-version py315 -- "${python[@]}"
   fi
   step "mypy tests/harness" "${mypy[@]}" tests/harness
   for file in "${python[@]}"; do

@@ -29,7 +29,7 @@ jobs:
           - scripts/test-all.sh --no-record licences crates arm musl macos
     container: &container
       # The scripts install Debian's packages. The compiler is pinned, because the warnings of a newer one would fail the lint.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests need namespaces and io_uring, and a process 1 that reaps nodes in the background.
       options: --privileged --init
     steps: &steps
@@ -43,6 +43,18 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # Debian's versions of these are older than the tests need.
+      - uses: actions/setup-python@v6
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: tests/porcupine/go.mod
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - run: ${{ matrix.command }}
 
   scheduled:
@@ -70,7 +82,7 @@ jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v5
         with:

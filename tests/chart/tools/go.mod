@@ -1,7 +1,7 @@
 // What scripts/install-tools.sh builds helm-docs, helm-unittest and kube-score from: releases and all that they need, pinned.
 module memring/charts
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/helm-unittest/helm-unittest/cmd/helm-unittest

@@ -1,7 +1,7 @@
 // What scripts/install-tools.sh builds memcached_exporter from: the release and all that it needs, pinned.
 module memring/exporter
 
-go 1.25.0
+go 1.27.0
 
 tool github.com/prometheus/memcached_exporter/cmd/memcached_exporter
 

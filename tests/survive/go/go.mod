@@ -1,8 +1,8 @@
 module memring/survive
 
-go 1.23
+go 1.27.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0
-	github.com/grafana/gomemcache v0.0.0-20251127154401-74f93547077b
+	github.com/grafana/gomemcache v0.0.0-20260728143316-9448343bd654
 )
