@@ -134,7 +134,9 @@ impl Control {
 
         // The store cannot take a flush back, so new stamps must stay above those.
         let store = &self.shared.store;
-        self.shared.clock.rewind_to(store.flush().latest().max(store.prefixes().table().latest()));
+        let last_flush = store.flush().latest().max(store.prefixes().table().latest());
+        self.shared.clock.rewind_to(last_flush);
+        self.shared.flush_sync.rewind_to(last_flush);
     }
 
     /// Flushes everything up to this time. Pings spread the flush before the other ring admits this node.

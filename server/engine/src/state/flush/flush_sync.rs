@@ -54,6 +54,11 @@ impl FlushSync {
         self.note_flush(Stamp::end_of(now.0));
     }
 
+    /// Follows a clock that was set back to `stamp`. Otherwise each write would seem to have begun before the last flush.
+    pub(crate) fn rewind_to(&self, stamp: Stamp) {
+        self.last_flush.fetch_min(stamp.0, Ordering::Relaxed);
+    }
+
     /// Whether a flush may have begun since this write did.
     #[inline]
     pub(crate) fn has_flush_since(&self, write: WriteId) -> bool {
@@ -123,5 +128,17 @@ mod tests {
         assert_eq!(all(&touch), u64::MAX, "nobody else");
         touch.forget();
         assert!(all(&touch) == 0 && !touch.is_fresh(Mono(1), slots[0]));
+    }
+
+    #[test]
+    fn a_flush_of_a_ring_whose_time_was_ahead_delays_no_write_of_the_next_ring() {
+        let sync = FlushSync::new();
+        let write = WriteId(Stamp::end_of(1_000));
+
+        sync.note_probe(UnixMillis(3_600_000));
+        assert!(sync.has_flush_since(write));
+
+        sync.rewind_to(Stamp::end_of(500));
+        assert!(!sync.has_flush_since(write));
     }
 }
