@@ -57,7 +57,7 @@ describe() {
 
 # Both trees share the built dependencies. cargo cannot tell their own crates apart if the versions are equal.
 clean_own_crates() {
-  rm -rf "$work"/build/debug/.fingerprint/memring-*
+  rm -rf "$work"/build/debug/build/memring-*
 }
 
 describe_release() {
