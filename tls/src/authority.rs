@@ -40,7 +40,7 @@ pub struct Authority(Issuer<'static, KeyPair>);
 impl Authority {
     /// Generates a new CA, and returns it with its self-signed certificate.
     pub fn new(validity: Validity) -> Result<(Self, CertifiedKeyPem), Error> {
-        let (params, key) = (ca_params(validity)?, KeyPair::generate()?);
+        let (params, key) = (ca_params(validity)?, generate_key()?);
         let signed = CertifiedKeyPem { cert: params.self_signed(&key)?.pem(), key: key.serialize_pem() };
         Ok((Self(Issuer::new(params, key)), signed))
     }
@@ -60,12 +60,17 @@ impl Authority {
     /// Issues a certificate with a new key for these names and addresses. The first is its common name.
     pub fn sign(&self, names: &[String], validity: Validity) -> Result<CertifiedKeyPem, Error> {
         let common_name = names.first().map_or("memring", String::as_str);
-        let (mut params, key) = (params(common_name, names.to_vec(), validity)?, KeyPair::generate()?);
+        let (mut params, key) = (params(common_name, names.to_vec(), validity)?, generate_key()?);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         Ok(CertifiedKeyPem { cert: params.signed_by(&key, &self.0)?.pem(), key: key.serialize_pem() })
     }
+}
+
+/// Generates a P-256 key. rcgen's default is P-384, which makes handshakes slower, and which not all clients accept.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn ca_params(validity: Validity) -> Result<CertificateParams, Error> {
