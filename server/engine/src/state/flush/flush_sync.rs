@@ -133,12 +133,13 @@ mod tests {
     #[test]
     fn a_flush_of_a_ring_whose_time_was_ahead_delays_no_write_of_the_next_ring() {
         let sync = FlushSync::new();
-        let write = WriteId(Stamp::end_of(1_000));
+        let now_ms = 1_800_000_000_000;
+        let write = WriteId(Stamp::end_of(now_ms));
 
-        sync.note_probe(UnixMillis(3_600_000));
+        sync.note_probe(UnixMillis(now_ms + 3_600_000));
         assert!(sync.has_flush_since(write));
 
-        sync.rewind_to(Stamp::end_of(500));
+        sync.rewind_to(Stamp::end_of(now_ms - 1));
         assert!(!sync.has_flush_since(write));
     }
 }
