@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(mode("a"), PRIVATE);
         fs::set_permissions(own.path("a"), fs::Permissions::from_mode(0o640)).expect("changed");
         std::os::unix::fs::symlink("a", own.path("b")).expect("a link");
-        fs::write(own.path(".a.new"), "half").expect("written");
+        fs::write(own.path(".b.new"), "half").expect("written");
         own.replace("b", "2", PRIVATE).expect("written");
         assert_eq!((fs::read_to_string(own.path("a")).expect("text").as_str(), mode("a")), ("2", 0o640));
         assert!(own.replace("no/where", "3", PUBLIC).is_err());
