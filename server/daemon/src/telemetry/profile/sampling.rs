@@ -2,8 +2,8 @@
 //!
 //! The signal can arrive at any moment, even inside the allocator, so its handler must neither allocate nor wait for a
 //! lock. The handler of `rpprof` reads preloaded unwind tables, and has the kernel validate each address before it
-//! reads it. This module covers the two remaining risks: it refuses a system whose libgcc takes locks, and it puts the
-//! handler's overflow file in a memory-backed directory instead of on a disk.
+//! reads it. Two risks remain: [`memring_frame_address`] replaces a function of libgcc that may take a lock, and this
+//! module puts the handler's overflow file in a memory-backed directory instead of on a disk.
 
 mod symbols;
 
@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 use std::{fs, io};
 
-use memchr::memmem;
+use memring_frame_address as _;
 use memring_server::runtime::threads;
 use rpprof::{ProfilerGuard, UnresolvedReport};
 
@@ -27,9 +27,6 @@ const SAMPLES_MAX: u32 = 16_384;
 
 const MEMORY_DIR: &str = "/dev/shm";
 
-/// The symbol that libgcc uses for lock-free function lookup (since glibc 2.35 and GCC 12).
-const LOCK_FREE_SYMBOL: &[u8] = b"_dl_find_object";
-
 /// The standard library's wrapper around a thread's closure. The frames outside it are the same for all threads.
 const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 
@@ -37,10 +34,7 @@ const THREAD_ENTRY: &str = "__rust_begin_short_backtrace";
 pub(super) fn sample(time: Duration, cancelled: &Receiver<!>) -> Result<Profile, String> {
     // Global, because the signal handler is.
     static OVERFLOW_DIR: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let dir = OVERFLOW_DIR
-        .get_or_init(|| check_lock_free_unwinder().and_then(|()| choose_overflow_dir()))
-        .as_ref()
-        .map_err(String::clone)?;
+    let dir = OVERFLOW_DIR.get_or_init(choose_overflow_dir).as_ref().map_err(String::clone)?;
     let _overflow = OverflowDir::new(dir).map_err(|error| format!("cannot make {}: {error}", dir.display()))?;
     let processor_seconds = (time.as_secs() as u32).saturating_mul(threads::cores().into()).max(1);
     let hertz = (SAMPLES_MAX / processor_seconds).clamp(1, HERTZ_MAX);
@@ -77,17 +71,6 @@ impl Drop for OverflowDir<'_> {
         // If this fails, the directory is merely left behind.
         let _ = fs::remove_dir_all(self.0);
     }
-}
-
-fn check_lock_free_unwinder() -> Result<(), String> {
-    let maps =
-        fs::read_to_string("/proc/self/maps").map_err(|error| format!("cannot read /proc/self/maps: {error}"))?;
-    let paths = maps.lines().filter_map(|line| line.find('/').map(|at| &line[at..]));
-    let library = paths.into_iter().find(|path| path.contains("/libgcc_s."));
-    let is_safe = library
-        .and_then(|path| fs::read(path).ok())
-        .is_some_and(|library| memmem::find(&library, LOCK_FREE_SYMBOL).is_some());
-    is_safe.then_some(()).ok_or_else(|| "profiles need glibc 2.35 and libgcc 12, or later".to_owned())
 }
 
 /// Chooses the overflow directory, and makes it the temporary directory that the handler uses.

@@ -6,5 +6,5 @@ use std::time::Duration;
 use super::Profile;
 
 pub(super) fn sample(_time: Duration, _cancelled: &Receiver<!>) -> Result<Profile, String> {
-    Err("profiles need Linux with glibc on x86_64 or aarch64".to_owned())
+    Err("profiles need Linux with a dynamically linked glibc on x86_64 or aarch64".to_owned())
 }
