@@ -103,7 +103,7 @@ class Story:
         self.expect("get after delete", lambda: w.get(key), None)
         self.expect("add after delete", lambda: w.add(key, b"y"), True)
         self.seen("add after delete", key, b"y")
-        self.expect("expired at once", lambda: w.set(key, b"z", -1), True)
+        self.expect("expired at once", lambda: w.set(key, b"z", 2678400), True)
         self.seen("expired at once", key, None)
         self.expect("touch of nothing", lambda: w.touch(key, 10), False)
 

@@ -66,7 +66,9 @@ def storage(script, at):
     script.same("[]", (reader[key("item")], key("item") in reader), (b"x", True))
     del writer[key("item")]
     script.raises("[] of nothing", KeyError, lambda: reader[key("item")])
+    script.same("exists", reader.exists(key("add")), True)
     script.same("delete", (writer.delete(key("add")), writer.delete(key("add"))), (True, False))
+    script.same("exists of nothing", (reader.exists(key("add")), writer.exists(key("add"))), (False, False))
 
 
 def many(script, at):
