@@ -69,7 +69,7 @@ impl Authority {
 }
 
 /// Generates a P-256 key. rcgen's default is P-384, which makes handshakes slower, and which not all clients accept.
-fn generate_key() -> Result<KeyPair, rcgen::Error> {
+fn generate_key() -> Result<KeyPair, Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
