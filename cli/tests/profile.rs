@@ -64,7 +64,7 @@ fn a_profile_shows_what_serves_requests_and_hurts_none() {
     assert!(head.contains("content-security-policy: default-src 'none'"), "{head}");
     // On a busy machine there are few samples.
     eventually("what serves requests is seen", || {
-        let functions = ["worker\n", "memring_server::worker::WorkerThread::run\n", "memring_server::connection::"];
+        let functions = ["worker\n", "<memring_server::worker::WorkerThread>::run\n", "memring_server::connection::"];
         shows(&end(begin(&node, &format!("{GRAPH}?seconds=2"), "")).1, &functions).then_some(())
     });
     let (head, profile) = end(begin(&node, &format!("{PPROF}?seconds=1"), ""));
