@@ -198,8 +198,8 @@ mutant writes_in_flight_ignored evictions/an_append server/cluster/src/lookup.rs
   'if !leader_vouches && !own.was_idle {' \
   'if false {'
 mutant outdated_lookup_used evictions/a_delayed_lookup server/engine/src/worker/write/certainty.rs \
-  'self.replies.newest().is_some() &&' \
-  'false &&'
+  'let was_found_absent = ' \
+  'let was_found_absent = false && '
 
 # Recovering homes that count.
 mutant recovering_acknowledges rules/a_recovering_replica_acknowledges server/engine/src/replica/mod.rs \
@@ -1103,6 +1103,9 @@ mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/
 mutant isolated_copy_writes_first partial_failures/at_level_one_a_complete_copy server/engine/src/worker/write/unordered.rs \
   '    !will_come_back' \
   '    true'
+mutant lookup_outlives_flush flush/a_flush_during_a_lookup server/engine/src/worker/write/certainty.rs \
+  'was_found_absent || is_flushed' \
+  'was_found_absent || (is_flushed && false)'
 mutant late_attempt_outlives_flush flush/a_late_attempt server/engine/src/worker/write/apply.rs \
   'if ctx.shared.flush_sync.has_flush_since(request.id) &&' \
   'if false &&'

@@ -77,11 +77,18 @@ pub(crate) struct LeaderLookup {
 }
 
 impl LeaderLookup {
-    /// Whether the replicas may have evicted the entry that they reported, and another write has found none since.
-    /// That write's answer was final, so the entry must not return.
+    /// Whether the entry that the replicas have reported is no longer a base for the write.
     #[cold]
     pub(super) fn is_outdated(&self, ctx: &Context<'_>, key: &Key) -> bool {
-        self.replies.newest().is_some() && ctx.shared.roles.absences(key.digest().token()) != self.absences
+        let Some(reported) = self.replies.newest() else { return false };
+
+        // The replicas may have evicted it, and another write has found none since. That write's answer was final.
+        let was_found_absent = ctx.shared.roles.absences(key.digest().token()) != self.absences;
+
+        // A flush since the reply also hides the leader's own entry, which may have been the newer one.
+        let is_flushed = ctx.shared.store.is_flushed(ctx.cluster_time(), key, reported.version.stamp);
+
+        was_found_absent || is_flushed
     }
 
     /// Whether only a write in flight keeps the lookup from proving an entry, so that another one is worth its time.
