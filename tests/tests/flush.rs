@@ -48,31 +48,35 @@ fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
 
 #[test]
 fn a_flush_during_a_lookup_does_not_let_an_append_continue_from_an_overwritten_value() {
-    for (seed, flush) in (0..4).zip(["flush_all", "flush_prefix old"].into_iter().cycle()) {
-        let mut cluster = Cluster::started(ClusterOptions { hint_memory_bytes: 0, ..ClusterOptions::default() }, seed);
+    for seed in 0..4 {
+        let options = ClusterOptions { hint_memory_bytes: 0, value_segments: Some(64), ..ClusterOptions::default() };
+        let mut cluster = Cluster::started(options, seed);
         let keys: Vec<String> = (0..KEYS).map(|key| format!("old-{key}")).collect();
         write_keys(&mut cluster, &ALL, "old");
         cluster.run_for(seconds(1));
 
-        // Node 2 keeps the old values, and node 0 has only witness records of the new ones.
+        // Node 2 keeps the old values, and node 0 has the new ones on its disk.
         cluster.isolate(2);
         cluster.run_for(seconds(3));
-        for key in &keys {
-            cluster.set(0, key, "new");
-            cluster.drop_value(0, key);
-        }
+        keys.iter().for_each(|key| cluster.set(0, key, "new"));
+        cluster.run_for(millis(100));
+        cluster.move_to_disk(0);
+        cluster.crash(1);
         cluster.network.heal();
-        assert!(cluster.run_until(seconds(10), |cluster| cluster.state_of(0, 2) == "alive"), "seed {seed}");
+        cluster.run_for(millis(600));
 
-        // The lookups of node 0 get the old values, and then wait for node 1.
-        cluster.pause(1);
+        // Node 0 takes over keys of node 1. Their lookups get the old values, and then the appends wait for the disk.
         for (number, key) in keys.iter().enumerate() {
             cluster.request_line(0, number as u64, &format!("append {key} 0 0 1\r\n+"));
         }
-        cluster.run_for(millis(30));
-        cluster.request_line(0, KEYS as u64, flush);
-        cluster.run_for(millis(500));
-        cluster.resume(1);
+        cluster.run_for(millis(8));
+        cluster.request_line(0, KEYS as u64, "flush_prefix old");
+        cluster.run_for(millis(3));
+
+        // Reads remove the flushed entries, and their versions with them.
+        for (number, key) in keys.iter().enumerate() {
+            cluster.request_line(0, (KEYS + 1 + number) as u64, &format!("get {key}"));
+        }
         cluster.run_for(seconds(2));
 
         for key in &keys {
