@@ -40,7 +40,7 @@ PROGRAMS = {
 
 
 class Repository:
-    def __init__(self, folder: Path, origin: "Repository | None" = None) -> None:
+    def __init__(self, folder: Path, origin: Repository | None = None) -> None:
         self.path = folder / "tree"
         self.log = folder / "commands"
 
@@ -90,7 +90,7 @@ class Repository:
         assert done.returncode == 0, done.stdout
         return done.stdout
 
-    def run(self, *command: str, **variables: str) -> "subprocess.CompletedProcess[str]":
+    def run(self, *command: str, **variables: str) -> subprocess.CompletedProcess[str]:
         self.log.write_text("")
 
         # A mock can signal the whole run, as a terminal does, without reaching this process.

@@ -29,7 +29,7 @@ class Counts:
     instructions: float
     allocations: float
 
-    def divided_by(self, divisor: float) -> "Counts":
+    def divided_by(self, divisor: float) -> Counts:
         return Counts(self.instructions / divisor, self.allocations / divisor)
 
 

@@ -2,19 +2,16 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 # Generous, because the machine may be busy.
 WAIT_SECONDS_MAX = 120
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
     """A test cannot continue."""
 
 
-def wait_until(
+def wait_until[T](
     what: str,
     condition: Callable[[], T | None],
     seconds: float = WAIT_SECONDS_MAX,

@@ -28,9 +28,9 @@ fuzz_target!(|bytes: &[u8]| {
     check(bytes);
     let Some((&which, changes)) = bytes.split_first() else { return };
     let mut certificate = CERTIFICATES[usize::from(which) % CERTIFICATES.len()].to_vec();
-    for change in changes.chunks_exact(3) {
-        let at = usize::from(u16::from_be_bytes([change[0], change[1]])) % certificate.len();
-        certificate[at] = change[2];
+    for &[high, low, byte] in changes.as_chunks().0 {
+        let at = usize::from(u16::from_be_bytes([high, low])) % certificate.len();
+        certificate[at] = byte;
     }
     check(&certificate);
 });
