@@ -53,8 +53,9 @@ help-all: ## all targets
 
 ##@ Install
 
+# jemalloc is built by a make of its own, which must not inherit where we install.
 install: ## binary, manual and systemd unit, below PREFIX (/usr/local)
-	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
+	$(if $(MEMRING_BIN),,env -u DESTDIR -u PREFIX -u MAKEFLAGS $(CARGO) build --profile dist --locked --package memring)
 	install -D -m 0755 $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) $(DESTDIR)$(PREFIX)/bin/memring
 	$(DESTDIR)$(PREFIX)/bin/memring manual $(DESTDIR)$(PREFIX)/share/man/man1
 	install -d $(DESTDIR)$(PREFIX)/share/bash-completion/completions $(DESTDIR)$(PREFIX)/lib/systemd/system

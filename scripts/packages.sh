@@ -100,6 +100,11 @@ allows_all_calls() {
     END { exit denied || !seen["pwritev"] }' "$work/filter" "$work/calls"
 }
 
+# jemalloc's own `make install` would put its library below DESTDIR, where the linker does not look.
+build_environment=$(make --silent install DESTDIR="$work/installed" MEMRING_BIN= CARGO="sh -c 'env; false'" 2>/dev/null || true)
+check "make install: the build does not inherit DESTDIR" \
+  test "$(grep -oE '^PATH=|DESTDIR=' <<<"$build_environment")" = PATH=
+
 make --no-print-directory install DESTDIR="$work/installed" PREFIX=/usr MEMRING_BIN="$MEMRING_BIN" >/dev/null
 check "make install: the node serves by its configuration" \
   serves "$work/installed/usr/bin/memring" "$work/installed/etc/memring/memring.toml"
