@@ -1035,6 +1035,7 @@ impl Cluster {
                 self.push(CLOCK_READ_US, event);
             } else if matches!(event, SimEvent::HintDisk { .. } | SimEvent::DiskRead { .. })
                 || matches!(event, SimEvent::RunJob { .. } | SimEvent::JobDone { .. })
+                || matches!(event, SimEvent::Depart { .. } | SimEvent::Exit { .. })
                 || (!self.hosts[receiver].frozen && !matches!(event, SimEvent::Wake { .. } | SimEvent::Packet { .. }))
             {
                 self.push(5_000, event);

@@ -404,7 +404,9 @@ impl EventRun {
             }
             self.log_step("stop", node);
             self.cluster.terminate(node, STOP_WAIT);
+            let until = self.cluster.now_us() + (2 * STOP_WAIT).as_micros() as u64;
             while self.cluster.is_running(node) {
+                assert!(self.cluster.now_us() < until, "node {node} does not stop after {:?}", self.log);
                 self.run_for(STOP_POLL);
             }
             let downtime = self.random.random_range(STARTS_WITHIN_MS);
