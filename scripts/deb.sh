@@ -39,5 +39,7 @@ memring ($version-1) unstable; urgency=medium
  -- $signature  $(date --utc --rfc-email --date "@${SOURCE_DATE_EPOCH:-$EPOCHSECONDS}")
 CHANGELOG
 
+# dpkg-shlibdeps must find Debian's libraries first. If a compiler has brought its own libgcc, the package gets no dependencies.
+export LD_LIBRARY_PATH=/lib/$HOSTTYPE-linux-gnu
 CARGO_TARGET_DIR=$work .tools/bin/cargo-deb --package memring --no-build --no-strip --locked --deb-version "$version-1" \
   --maintainer "$maintainer" --output "$output"
