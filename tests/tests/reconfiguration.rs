@@ -318,7 +318,9 @@ fn a_ring_of_two_takes_writes_while_one_node_restarts() {
     let mut cluster = Cluster::started(options(2, 3), 5);
     for (node, value) in [(0, 'a'), (1, 'b')] {
         cluster.terminate(node, STOP_WAIT);
+        let until = cluster.now_us() + (2 * STOP_WAIT).as_micros() as u64;
         while cluster.is_running(node) {
+            assert!(cluster.now_us() < until, "node {node} does not stop");
             set_all(&mut cluster, 1 - node, 'x');
             // A lone node answers in no time.
             cluster.run_for(Duration::from_micros(100));

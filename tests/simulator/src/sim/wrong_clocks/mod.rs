@@ -324,9 +324,7 @@ impl ClockRun {
 
     fn stop(&mut self, node: usize) {
         self.cluster.terminate(node, millis(200));
-        while self.cluster.is_running(node) {
-            self.cluster.run_for(millis(10));
-        }
+        self.cluster.await_exit(&[node], seconds(60));
     }
 
     fn losses(&self, node: usize) -> Vec<String> {
