@@ -439,6 +439,12 @@ mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed server/engine/src/worker/command/flush.rs \
   'flush.acked.len() == flush.members ||' \
   'true ||'
+mutant due_flush_is_replaced flush/a_delayed_flush_that_is_due server/engine/src/worker/command/flush.rs \
+  'shared.store.apply_due_flushes(now);' \
+  'let _ = now;'
+mutant due_prefix_flush_not_sent prefix_flush/a_delayed_prefix_flush_that_is_due server/engine/src/worker/command/flush.rs \
+  'let table = if at.is_some() {' \
+  'let table = if false {'
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced server/store/src/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'

@@ -346,6 +346,20 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when
 }
 
 #[test]
+fn a_delayed_flush_that_is_due_is_not_replaced_on_an_idle_cluster() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    for late_ms in [1, 20, 300] {
+        write_keys(&mut cluster, &ALL, "old");
+        assert_eq!(cluster.call(0, "flush_all 1"), Some(Response::Ok));
+
+        cluster.run_for(millis(1000 + late_ms));
+        assert_eq!(cluster.call(1, "flush_all 600"), Some(Response::Ok));
+
+        assert_flushed(&mut cluster, &ALL, "");
+    }
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
     for seed in 0..share_of(10, 5) {

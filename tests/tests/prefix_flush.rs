@@ -191,6 +191,21 @@ fn a_delayed_prefix_flush_happens_on_time_on_a_node_that_is_cut_off_unless_it_wa
 }
 
 #[test]
+fn a_delayed_prefix_flush_that_is_due_is_not_replaced_on_an_idle_cluster() {
+    let mut cluster = Cluster::started(options(), 12);
+    write_keys(&mut cluster, 1, "all:a");
+
+    for (operation, delay_s, pause_ms) in [(0, 1, 1005), (1, 600, 5)] {
+        let flush = Command::FlushPrefix { prefix: b"all:a", exptime: Some(delay_s), quiet: false };
+        assert!(cluster.request(0, operation, &flush));
+        cluster.run_for(millis(pause_ms));
+    }
+
+    assert!(cluster.take_answers().iter().map(|answer| &answer.response).eq([&Response::Ok; 2]));
+    assert_eq!([2, 1, 0].map(|node| found(&mut cluster, node, "all:a")), [0; 3]);
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_member_whose_release_nobody_knows_is_named() {
     let mut cluster = Cluster::started(options(), 10);

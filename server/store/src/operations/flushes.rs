@@ -26,6 +26,11 @@ impl Store {
         self.flush.merge(other);
     }
 
+    /// Applies the delayed and paced flushes that are due, as any access does.
+    pub fn apply_due_flushes(&self, now: UnixMillis) {
+        self.flush.floors(now);
+    }
+
     /// The stamp up to which all keys are flushed.
     pub fn flushed_upto(&self, now: UnixMillis) -> Stamp {
         self.flush.floors(now).everywhere

@@ -330,6 +330,10 @@ impl FlushOp {
 
 /// Applies a flush on this node, and returns the request of the commit round. `None` if the table of prefixes is full.
 fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stamp) -> Option<Request> {
+    // This flush replaces a delayed one, which an idle node may not have applied although it is due. So that one is
+    // applied here first, and the request carries its effect.
+    shared.store.apply_due_flushes(now);
+
     let none = FlushState::default();
     let flush = match schedule {
         // `floor` flushes at once. A pending flush with a time in the past cancels any earlier delayed flush.
@@ -344,7 +348,10 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
             if !shared.store.add_prefix(&flush) {
                 return None;
             }
-            return Some(shared.flushes().prefix_request(flush));
+
+            // An immediate flush covers all that the one it replaces has flushed.
+            let table = if at.is_some() { PrefixTable::clone(shared.store.prefixes().table()) } else { flush };
+            return Some(shared.flushes().prefix_request(table));
         }
     };
 
