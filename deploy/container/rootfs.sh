@@ -37,7 +37,8 @@ install -m 0755 "$(command -v pgrep)" "$root/usr/bin/pgrep"
 for program in "$root/usr/local/bin/memring" "$root/usr/bin/pgrep"; do
   # A static binary has no loader, and ldd can fail on it.
   [[ $(readelf --program-headers "$program") == *INTERP* ]] || continue
-  ldd "$program" | awk '$2 == "=>" { print $3 } $1 ~ /^\// { print $1 }'
+  # The image's loader searches only the system's folders, so a compiler's own libgcc must not be chosen.
+  LD_LIBRARY_PATH=/lib/$HOSTTYPE-linux-gnu ldd "$program" | awk '$2 == "=>" { print $3 } $1 ~ /^\// { print $1 }'
 done | sort --unique | while read -r library; do
   install -D -m 0755 "$library" "$root$library"
 done
