@@ -3,14 +3,17 @@
 //! `balance` learns from misses, so it acts only after hits were lost, and again after each start. But if popularity
 //! follows age, the hits show it earlier: clients keep reading the small queue, and nobody reads the items that were
 //! promoted for such reads. Letting the main queue grow would then replace useful items by useless ones.
+//!
+//! Only the older half of the main queue is compared, because the small queue grows at its expense. The newer half can
+//! hold recent items that are still read, above all after the promotions of a cache that has just filled up.
 
-use super::{QueueKind, QueueSizes};
+use super::{QueueKind, QueuePosition, QueueSizes};
 
 /// The queues are compared each time that the memory divided by this has left them.
 const PERIODS_PER_MEMORY: usize = 32;
 
-/// The small queue must have this many times the main queue's uses per byte. The store does not report the uses of
-/// items with the highest frequency, so the main queue has more than are counted.
+/// The small queue must have this many times the uses per byte of the main queue's older half. The store does not report
+/// the uses of items with the highest frequency, so the main queue has more than are counted.
 const ADVANTAGE_MIN: u128 = 8;
 
 /// Fewer uses of a queue decide nothing.
@@ -23,6 +26,7 @@ const QUIET_PERIODS_MAX: u8 = 3;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueueDemand {
     small_uses: u32,
+    /// Only those in the older half.
     main_uses: u32,
     /// The main queue's bytes when the period began. Items that entered it later had less time to be used.
     main_bytes: usize,
@@ -37,11 +41,11 @@ impl QueueDemand {
     }
 
     #[inline(always)]
-    pub(super) fn on_use(&mut self, queue: QueueKind) {
+    pub(super) fn on_use(&mut self, queue: QueueKind, position: QueuePosition) {
         match queue {
             QueueKind::Small => self.small_uses = self.small_uses.saturating_add(1),
-            QueueKind::Main => self.main_uses = self.main_uses.saturating_add(1),
-            QueueKind::Light => {}
+            QueueKind::Main if position.age >= position.len / 2 => self.main_uses = self.main_uses.saturating_add(1),
+            QueueKind::Main | QueueKind::Light => {}
         }
     }
 
@@ -64,7 +68,8 @@ impl QueueDemand {
             return None;
         }
 
-        let small_density = u128::from(self.small_uses) * self.main_bytes as u128;
+        let older_half_bytes = self.main_bytes / 2;
+        let small_density = u128::from(self.small_uses) * older_half_bytes as u128;
         let main_density = u128::from(self.main_uses) * sizes.small as u128;
         let is_small_in_demand = self.small_uses >= USES_MIN && small_density > ADVANTAGE_MIN * main_density;
 

@@ -251,7 +251,7 @@ impl Policy {
     pub fn count_demand(&mut self, item_use: ItemUse) {
         let QueuePosition { age, fresh_len, .. } = item_use.position;
         if self.mode == Mode::Frequency && fresh_len.is_none_or(|fresh_len| age >= fresh_len) {
-            self.demand.on_use(item_use.queue);
+            self.demand.on_use(item_use.queue, item_use.position);
         }
     }
 

@@ -9,11 +9,9 @@ use super::{at, item, key};
 use crate::{Eviction, Store, StoreConfig};
 
 const MEMORY: usize = 16 << 20;
-const CHUNK: usize = 16_000;
 
 /// A step is 15 minutes, in which each stream gets one chunk.
 const STEPS_PER_PERIOD: usize = 48;
-const STREAMS: usize = MEMORY / CHUNK / STEPS_PER_PERIOD;
 
 /// The steps that a search covers.
 const SPANS: [usize; 4] = [4, 4, 12, 24];
@@ -32,58 +30,86 @@ enum Writer {
     Reader,
 }
 
-/// Reads a chunk, and stores it after a miss. Returns whether it was a hit.
-fn fetch(store: &Store, stream: usize, step: usize) -> bool {
-    let key = key(&format!("{stream}/{step}"));
-    let is_hit = store.get(at(0), &key).is_some();
-    if !is_hit {
-        store.apply(at(0), &key, None, &item(at(0), &[0; CHUNK]));
-    }
-    is_hit
+#[derive(Clone, Copy, Debug)]
+struct Workload {
+    chunk_bytes: usize,
+    writer: Writer,
+    /// A query is split into parts, which read the same chunks so many times in all.
+    reads: usize,
+    seed: u64,
 }
 
-/// Returns the percentage of the searched chunks that are found, for each period. A query is split into parts, which
-/// read the same chunks `reads` times in all.
-fn hit_percents(eviction: Eviction, writer: Writer, reads: usize) -> Vec<usize> {
-    let config = StoreConfig { eviction, ..StoreConfig::new(MEMORY, 1 << 20) };
-    let mut store = Store::new(config);
-    let mut random = SmallRng::seed_from_u64(1);
-    let mut percents = Vec::new();
-
-    for period in 0..PERIODS {
-        if period == RESTART_BEFORE_PERIOD {
-            store = load_whole(config, &save(&store));
-        }
-
-        let mut searched = Vec::new();
-        for step in period * STEPS_PER_PERIOD..(period + 1) * STEPS_PER_PERIOD {
-            let fetches = if writer == Writer::Reader { reads } else { 1 };
-            for stream in (0..STREAMS).cycle().take(fetches * STREAMS) {
-                fetch(&store, stream, step);
-            }
-
-            let stream = random.random_range(0..STREAMS);
-            let span = SPANS[random.random_range(0..SPANS.len())];
-            for earlier in (step + 1).saturating_sub(span)..=step {
-                searched.push(fetch(&store, stream, earlier));
-                (1..reads).for_each(|_| assert!(fetch(&store, stream, earlier)));
-            }
-        }
-        percents.push(100 * searched.iter().filter(|is_hit| **is_hit).count() / searched.len());
+impl Workload {
+    fn all(chunk_bytes: usize, seed: u64) -> [Self; 4] {
+        let kinds = [(Writer::Ingester, 2), (Writer::Ingester, 3), (Writer::Reader, 2), (Writer::Reader, 3)];
+        kinds.map(|(writer, reads)| Self { chunk_bytes, writer, reads, seed })
     }
-    percents
+
+    /// Reads a chunk, and stores it after a miss. Returns whether it was a hit.
+    fn fetch(self, store: &Store, stream: usize, step: usize) -> bool {
+        let key = key(&format!("{stream}/{step}"));
+        let is_hit = store.get(at(0), &key).is_some();
+        if !is_hit {
+            store.apply(at(0), &key, None, &item(at(0), &vec![0; self.chunk_bytes]));
+        }
+        is_hit
+    }
+
+    /// Returns the percentage of the searched chunks that are found, for each period.
+    fn hit_percents(self, eviction: Eviction, periods: usize) -> Vec<usize> {
+        let config = StoreConfig { eviction, ..StoreConfig::new(MEMORY, 1 << 20) };
+        let streams = MEMORY / self.chunk_bytes / STEPS_PER_PERIOD;
+        let mut store = Store::new(config);
+        let mut random = SmallRng::seed_from_u64(self.seed);
+        let mut percents = Vec::new();
+
+        for period in 0..periods {
+            if period == RESTART_BEFORE_PERIOD {
+                store = load_whole(config, &save(&store));
+            }
+
+            let mut searched = Vec::new();
+            for step in period * STEPS_PER_PERIOD..(period + 1) * STEPS_PER_PERIOD {
+                let fetches = if self.writer == Writer::Reader { self.reads } else { 1 };
+                for stream in (0..streams).cycle().take(fetches * streams) {
+                    self.fetch(&store, stream, step);
+                }
+
+                let stream = random.random_range(0..streams);
+                let span = SPANS[random.random_range(0..SPANS.len())];
+                for earlier in (step + 1).saturating_sub(span)..=step {
+                    searched.push(self.fetch(&store, stream, earlier));
+                    (1..self.reads).for_each(|_| assert!(self.fetch(&store, stream, earlier)));
+                }
+            }
+            percents.push(100 * searched.iter().filter(|is_hit| **is_hit).count() / searched.len());
+        }
+        percents
+    }
+
+    fn assert_chunks_are_found(self, eviction: Eviction, periods: usize) {
+        let percents = self.hit_percents(eviction, periods);
+        let is_close = |percent: &usize| *percent >= 100 - POINTS_BELOW_MAX;
+        assert!(percents.iter().all(is_close), "{eviction:?}, {self:?}: {percents:?}");
+    }
 }
 
 #[test]
 fn recent_chunks_are_found_in_each_period_and_after_a_restart() {
     for eviction in [Eviction::Lru, Eviction::Adaptive] {
-        for (writer, reads) in [(Writer::Ingester, 2), (Writer::Ingester, 3), (Writer::Reader, 2), (Writer::Reader, 3)]
-        {
-            let percents = hit_percents(eviction, writer, reads);
-            println!("{eviction:?}, {writer:?}, {reads} reads: {percents:?}");
+        for workload in Workload::all(16_000, 1) {
+            workload.assert_chunks_are_found(eviction, PERIODS);
+        }
+    }
+}
 
-            let is_close = |percent: &usize| *percent >= 100 - POINTS_BELOW_MAX;
-            assert!(percents.iter().all(is_close), "{eviction:?}, {writer:?}, {reads} reads: {percents:?}");
+/// The first evictions promote recent chunks along with old ones. What follows depends on the order of the searches.
+#[test]
+#[ignore = "slow: fills 320 stores"]
+fn recent_chunks_are_found_when_the_store_has_just_filled_up() {
+    for chunk_bytes in [16_000, 64_000] {
+        for workload in (0..40).flat_map(|seed| Workload::all(chunk_bytes, seed)) {
+            workload.assert_chunks_are_found(Eviction::Adaptive, 2);
         }
     }
 }
