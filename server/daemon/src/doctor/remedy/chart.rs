@@ -58,7 +58,7 @@ pub(super) fn text(remedy: &Remedy) -> String {
 pub(in crate::doctor) fn pods_down(names: &[impl AsRef<str>]) -> String {
     format!(
         "Find out what holds up {}, with {FIND_CAUSE}. If a machine is drained, uncordon it. If it is gone for good, run \
-         `kubectl delete node`.",
+         `kubectl delete node`, and delete the claims of its local volumes.",
         join_names(names)
     )
 }
