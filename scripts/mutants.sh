@@ -740,6 +740,9 @@ mutant recovered_spares_evict cold_replicas/a_further_copy server/store/src/shar
 mutant saved_spares_stay cold_replicas/saved_spare_copies server/engine/src/control/copies/receive.rs \
   'self.release_saved_spares(from, partition, &shared);' \
   ''
+mutant former_keeper_keeps_spares cold_replicas/copies_that_a_join server/engine/src/replica/job.rs \
+  'shared.release_after_move(&page.entries);' \
+  ''
 mutant copies_change_at_once cold_replicas/the_number_of_copies server/cluster/src/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'

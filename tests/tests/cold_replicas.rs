@@ -309,6 +309,31 @@ fn a_drain_gives_the_cold_items_to_their_next_keepers() {
     assert_eq!(hits(&mut cluster, 0, ITEMS, "quorum"), ITEMS);
 }
 
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn copies_that_a_join_has_made_spare_displace_no_item_in_a_drain() {
+    // They fill nine tenths of the fullest node that remains.
+    let items = 850;
+
+    // The drain begins before repair has compared the copies, or after that.
+    for pause in [seconds(1), seconds(60)] {
+        let mut cluster = Cluster::new(ClusterOptions { nodes: 4, expect: Some(3), ..options() }, 1);
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(60));
+        cluster.run_for(seconds(3));
+        fill(&mut cluster, items);
+        let before = hits(&mut cluster, 0, items, "quorum");
+
+        cluster.start(3);
+        cluster.await_healthy(&[0, 1, 2, 3], seconds(60));
+        cluster.run_for(pause);
+
+        cluster.drain(1);
+        cluster.await_healthy(&[0, 2, 3], seconds(60));
+        assert_eq!(hits(&mut cluster, 0, items, "quorum"), before, "after {pause:?}");
+    }
+}
+
 /// Stores items whose values are on their first replicas only, although memory is free.
 pub(crate) fn fill_cold(cluster: &mut Cluster, items: usize) {
     for number in 0..items {

@@ -85,6 +85,7 @@ impl JobWork {
             }
             Self::Build { queries, verdicts } => {
                 let (page, holes) = delta::answer(shared, now, &queries, &verdicts);
+                shared.release_after_move(&page.entries);
                 JobOutput::Built { page: Box::new(page), holes }
             }
             Self::Store(fetched) => JobOutput::Stored { refused: fetched.store(shared, now) },

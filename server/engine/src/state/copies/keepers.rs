@@ -3,6 +3,7 @@
 //! These *keepers* are the first replicas in the ring's order that are not away. Every node computes that for itself. If
 //! two nodes disagree for a moment, an item has a copy more or is a miss, but no answer is wrong.
 
+use memring_protocol::entry::Entry;
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::version::{Slot, Version};
 
@@ -48,5 +49,31 @@ impl Shared {
         if keepers.filter(|slot| has_stored(*slot)).count() == count {
             self.store.spare_copies().mark_held_elsewhere(&key.into(), version);
         }
+    }
+
+    /// Lets the store drop the copies in a recovery's page, once the move under way has made them spare. It ends only when
+    /// their new keeper has recovered. If they had to wait for repair, they would displace last copies meanwhile.
+    pub(crate) fn release_after_move(&self, entries: &[(Key, Entry)]) {
+        if !self.keepers.has_spares() {
+            return;
+        }
+
+        let topology = self.topology();
+        for (key, entry) in entries.iter().filter(|(key, _)| self.yields_to_new_keeper(&topology, key)) {
+            self.store.spare_copies().mark_held_elsewhere(&key.into(), entry.version);
+        }
+    }
+
+    /// Whether the move under way replaces this node as a key's keeper by one that is not a replica yet.
+    fn yields_to_new_keeper(&self, topology: &Topology, key: &Key) -> bool {
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
+        let Some(next) = layout.next_replicas(key.partition()) else { return false };
+        let current = layout.replicas(key.partition());
+
+        let count = self.keeper_count(key.as_bytes());
+        let is_keeper_in = |replicas: &[Slot]| replicas.iter().take(count).any(|slot| *slot == me);
+        let has_new_keeper = next.iter().take(count).any(|slot| !current.contains(slot));
+
+        has_new_keeper && is_keeper_in(current) && !is_keeper_in(next)
     }
 }
