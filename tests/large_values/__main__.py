@@ -7,6 +7,7 @@ network  bytes between full nodes, for each byte of a refill that only one node 
 memory   the peak resident memory while the size of the values shifts, against the rule of docs/sizing.md
 """
 
+import functools
 import json
 import re
 import signal
@@ -107,12 +108,20 @@ def peer_bytes(nodes: list[Node]) -> int:
     return sum(int(count) for node in nodes for count in counter.findall(node.admin.get("/metrics")))
 
 
+def has_no_slow_peer(nodes: list[Node]) -> bool:
+    gauge = re.compile(r"^memring_peer_slow\{.*\} 1$", re.MULTILINE)
+    return not any(gauge.search(node.admin.get("/metrics")) for node in nodes)
+
+
 def network(binary: str) -> Iterator[Figure]:
     for count in 3, 12:
         with measured_cluster([binary], count, [*QUERY_TIER, "-m", str(NODE_MIB)]) as nodes:
             for size in CHUNK_BYTES, BLOCK_BYTES:
                 memory = count * NODE_MIB * MIB
                 store_in_turn(nodes, f"old:{size}", size, 2 * memory)
+
+                # Writes at level `one` go around a keeper that is slow, as one can be for some seconds after its start.
+                nodes[0].wait_until("no peer is slow", functools.partial(has_no_slow_peer, nodes))
 
                 before = peer_bytes(nodes)
                 store_in_turn(nodes, f"new:{size}", size, memory)
