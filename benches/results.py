@@ -42,7 +42,7 @@ BENCHMARKS = {
         f'TRACES="$TRACE_DIR/thanos.trace.xz" {SIDE_BY_SIDE} production --baseline "${{BASELINE:-none}}"', end="The baseline is"
     ),
     "rolling-restart": Benchmark(f"{SIDE_BY_SIDE} hits --parts restart --quick"),
-    "planned": Benchmark("scripts/planned.sh"),
+    "planned": Benchmark("scripts/planned.sh", first="Items kept"),
     "overload": Benchmark(f"{SIDE_BY_SIDE} overload --quick"),
     "speed": Benchmark(f'{SIDE_BY_SIDE} speed --baseline "${{BASELINE:-none}}"', end="Details"),
     "latency": Benchmark('scripts/latency.py "$MEMRING_BIN" .tools/bin/memcached', page="docs/performance.md"),

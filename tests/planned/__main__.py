@@ -8,6 +8,7 @@ if benches/known-misses.txt accepts it, and fails otherwise.
 import os
 import sys
 import time
+from dataclasses import dataclass
 from pathlib import Path
 
 import load
@@ -35,6 +36,17 @@ WITH_ALL_NODES = (Ring.join, Ring.cancel_drain, Ring.change_weight, Ring.drain, 
 WITH_RESTARTS = (Ring.restart_in_turn, Ring.change_copies)
 
 
+@dataclass(frozen=True)
+class Result:
+    setup: str
+    operation: str
+    share: float
+    verdict: str
+
+    def __str__(self):
+        return f"{100 * self.share:.1f}" if self.verdict == "ok" else f"{100 * self.share:.1f} {self.verdict}"
+
+
 def keys_of(product, count):
     return [b"%s%06d" % (PREFIXES[product], number) for number in range(count)]
 
@@ -56,10 +68,8 @@ def capacity_of_one_node(ring, product):
     return held // NODES
 
 
-def accepted_shortfall(ring, operation, capacity):
+def accepted_shortfall(setup, operation):
     """Returns by what share of the items the operation may miss its goals."""
-    setup = "no room" if capacity else "--data-dir" if ring.data else "in memory"
-
     for line in KNOWN_MISSES.read_text(encoding="utf-8").splitlines():
         name, _, figures = line.rpartition(" = ")
         if name == f"planned, {setup}: {operation.__name__}":
@@ -68,9 +78,12 @@ def accepted_shortfall(ring, operation, capacity):
     return 0
 
 
-def check(label, ring, keys, operations, capacity=None):
-    """Performs the operations, and returns how many have kept too little. `capacity` limits what they can keep."""
-    failures = 0
+def check(product, ring, keys, operations, capacity=None):
+    """Performs the operations, and returns what each has kept. `capacity` limits what they can keep."""
+    setup = "no room" if capacity else "--data-dir" if ring.data else "in memory"
+    label = f"{product}, {setup}"
+
+    results = []
     with load.running(ring, keys):
         for operation in operations:
             before = refill(ring, keys)
@@ -83,37 +96,49 @@ def check(label, ring, keys, operations, capacity=None):
             hot_share = len(hot & kept) / len(hot)
             share = len(kept) / (capacity or len(before))
             shortfall = max((CAPACITY_KEPT_GOAL if capacity else KEPT_GOAL) - share, KEPT_GOAL - hot_share)
-            is_known_miss = shortfall <= accepted_shortfall(ring, operation, capacity)
+            is_known_miss = shortfall <= accepted_shortfall(setup, operation)
             verdict = "ok" if shortfall <= 0 else "MISSED" if is_known_miss else "FAIL"
-            failures += verdict == "FAIL"
+            results.append(Result(setup, operation.__name__, share, verdict))
 
             whole = f"the {capacity} items that two nodes hold" if capacity else f"{len(before)} items"
             print(f"planned: {verdict} {label}, {operation.__name__}: {share:.1%} of {whole}, {hot_share:.1%} of those read")
-    return failures
+    return results
 
 
 def check_product(binary, product):
-    failures = 0
+    results = []
     with started_ring(binary, product, has_data_dir=False) as ring:
         per_node = capacity_of_one_node(ring, product)
         for_two = keys_of(product, int(FILL * (NODES - 1) * per_node))
         for_three = keys_of(product, int(FILL * NODES * per_node))
 
-        failures += check(product, ring, for_two, WITH_RESTARTS[:1])
-        failures += check(product, ring, for_three, WITH_ALL_NODES)
-        failures += check(f"{product}, no room", ring, for_three, WITH_RESTARTS, capacity=(NODES - 1) * per_node)
+        results += check(product, ring, for_two, WITH_RESTARTS[:1])
+        results += check(product, ring, for_three, WITH_ALL_NODES)
+        results += check(product, ring, for_three, WITH_RESTARTS, capacity=(NODES - 1) * per_node)
 
     with started_ring(binary, product, has_data_dir=True) as ring:
-        failures += check(f"{product}, --data-dir", ring, for_three, (Ring.restart_all, *WITH_ALL_NODES, *WITH_RESTARTS))
-    return failures
+        results += check(product, ring, for_three, (Ring.restart_all, *WITH_ALL_NODES, *WITH_RESTARTS))
+    return results
+
+
+def print_table(by_product):
+    print("\nItems kept, in %\n")
+    print(f"| setup | operation | {' | '.join(by_product)} |")
+    print("|---" * (2 + len(by_product)) + "|")
+
+    for row in zip(*by_product.values(), strict=True):
+        print(f"| {row[0].setup} | {row[0].operation} | {' | '.join(map(str, row))} |")
 
 
 def main(products):
     if unknown := set(products) - set(PREFIXES):
         sys.exit(f"planned: {', '.join(unknown)}: expected any of {', '.join(PREFIXES)}")
 
-    failures = sum(check_product(os.environ["MEMRING_BIN"], product) for product in products or PREFIXES)
-    print(f"planned: {failures} failed")
+    by_product = {product: check_product(os.environ["MEMRING_BIN"], product) for product in products or PREFIXES}
+    print_table(by_product)
+
+    failures = sum(result.verdict == "FAIL" for results in by_product.values() for result in results)
+    print(f"\nplanned: {failures} failed")
     return 1 if failures else 0
 
 
