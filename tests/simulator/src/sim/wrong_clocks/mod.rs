@@ -322,9 +322,15 @@ impl ClockRun {
         }
     }
 
+    /// Stops a node, and returns at the moment of its exit. [`Cluster::await_exit`] may return at a later event, which
+    /// would put the stop after the time that the node has saved.
     fn stop(&mut self, node: usize) {
         self.cluster.terminate(node, millis(200));
-        self.cluster.await_exit(&[node], seconds(60));
+
+        let deadline_us = self.cluster.now_us() + seconds(60).as_micros() as u64;
+        while self.cluster.is_running(node) {
+            assert!(self.cluster.step(deadline_us), "node {node} has not exited after a minute");
+        }
     }
 
     fn losses(&self, node: usize) -> Vec<String> {
