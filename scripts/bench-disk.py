@@ -188,7 +188,7 @@ def main():
     servers, requests = {"memring": memring, "memcached": memcached, "memring without a disk": without_disk}, trace(count)
     runs = [measure(servers, requests) for _ in range(rounds)]
     ours, theirs, diskless = rows = [[statistics.median(column) for column in zip(*of_server)] for of_server in zip(*runs)]
-    print("| | hits, % | processor time a request, µs | p99 of hits from memory, µs | written, MB |\n|---|---|---|---|---|")
+    print("| | hit ratio, % | CPU time per request, µs | p99 of hits from memory, µs | written, MB |\n|---|---|---|---|---|")
     for name, row in zip(servers, rows):
         print("| {} | {:.1f} | {:.0f} | {:.0f} | {:.0f} |".format(name, *row))
     with open(os.path.join(os.path.dirname(__file__), "../benches/known-misses.txt"), encoding="utf-8") as file:
