@@ -3,8 +3,8 @@ apiVersion: v2
 name: memring
 description: A distributed cache that any memcached client can use
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0-dev
+appVersion: 0.7.0-dev
 kubeVersion: ">=1.28.0-0"
 keywords:
   - cache
