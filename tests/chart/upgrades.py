@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 from charts import RELEASE, run
 
-RELEASES = ("c1ad7e1", "b9dcb62", "8cb21fc", "03e0584", "ea33a45", "33f0fed")
+RELEASES = ("c1ad7e1", "b9dcb62", "8cb21fc", "03e0584", "ea33a45", "33f0fed", "9a6f275")
 # Each may be the first value of a section that a released chart lacks.
 NEW_SETTINGS = (
     "memory=2Gi",

@@ -15,6 +15,7 @@ const RELEASES: &[(&str, &str)] = &[
     ("0.3.0", "03e0584e961ced0332d8a8a089e36bc67cdb32ef"),
     ("0.4.0", "ea33a451656c62fe96fa5bffcdce387e8344dc91"),
     ("0.5.0", "33f0fed1a8ee1da7f575fb4e332fcc94b2c452b2"),
+    ("0.6.0", "9a6f27555c6c4f2f7742f2543d951c5fdb6362db"),
 ];
 
 /// What git prints; `None` where there is no git or no history, as in an unpacked archive.

@@ -7,7 +7,7 @@ use memring_protocol::frame;
 pub struct Features(pub u64);
 
 /// The commit and the features of each release, oldest first.
-pub const RELEASES: [(&str, Features); 7] = [
+pub const RELEASES: [(&str, Features); 8] = [
     ("d0da5be", Features::V0_1),
     ("c1ad7e1", Features::V0_1),
     ("b9dcb62", Features::V0_2_DECEMBER_26),
@@ -15,6 +15,7 @@ pub const RELEASES: [(&str, Features); 7] = [
     ("03e0584", Features::V0_3),
     ("ea33a45", Features::V0_4),
     ("33f0fed", Features::V0_5),
+    ("9a6f275", Features::V0_6),
 ];
 
 impl Features {
@@ -95,9 +96,10 @@ impl Features {
     pub const V0_4: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
     /// Release 0.5.0.
     pub const V0_5: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
+    /// Release 0.6.0.
+    pub const V0_6: Self = Self::V0_5.with(Self::REFOUNDINGS).with(Self::ATTEMPT_STAMPS).with(Self::VALUELESS_BATCHES);
     /// What this build supports.
-    pub const CURRENT: Self =
-        Self::V0_5.with(Self::REFOUNDINGS).with(Self::ATTEMPT_STAMPS).with(Self::VALUELESS_BATCHES);
+    pub const CURRENT: Self = Self::V0_6;
 
     /// Whether the set has all of `features`.
     #[inline]
