@@ -8,7 +8,7 @@
 #   failover    kill -9 and SIGSTOP of one node: no set or delete may fail unless its key has several writers
 #   own         six nodes, two copies: WRITES writes on one connection, each read back at once (100000)
 #   kills       kill -9, restart, SIGSTOP, at the default levels, until WRITES writes are acknowledged (100000)
-#   outages     two of three nodes crash or hang for longer than --refound-after: only what the third lacks may be lost
+#   outages     two of three nodes crash or hang for longer than --refound-after: keys may miss, and no old value returns
 #   restarts    SIGTERM and restart, node by node, with one copy: how much of the cache is kept
 #   replace     all nodes replaced under new names, with a client at work: hits and failed requests
 #   copies      the same while the ring goes from two copies to three and back
@@ -17,6 +17,7 @@
 #   overload    900 connections with 100 sets each, beside the other clients; then kill -9 and a restart
 #   minority    one node cut off: every command on both sides, and how soon the copies are equal afterwards
 #   partitions  a one-way cut, a bridge, 10 % loss
+#   removal     two of five nodes are cut off until the others have removed both, with clients on both sides
 #   relay       delay, jitter, reordered and doubled datagrams, silence towards one node
 #   calm        no fault: how fast the clients are (not by default)
 # FAULT_SEED chooses what happens when; SECONDS_A_FAULT how long each lasts (5). MEMRING_BIN names another program.

@@ -158,26 +158,17 @@ mutant late_copies_are_stored evictions/a_late_write server/store/src/shard/writ
   'None => self.entries.watermarks.may_have_evicted(' \
   'None => false && self.entries.watermarks.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not server/cluster/src/voucher.rs \
-  '.count() >= self.needed' \
-  '.count() >= self.needed.min(1)'
+  '.count() >= needed' \
+  '.count() >= needed.min(1)'
 mutant saved_copy_needs_no_witness planned_stops/a_member_keeps server/cluster/src/recovery/progress.rs \
-  'vouchers_needed: needed,' \
-  'vouchers_needed: 0,'
+  'Proof { vouchers: needed, gives_up: false }' \
+  'Proof { vouchers: 0, gives_up: false }'
 mutant saved_copies_ignore_level_one planned_stops/two_of_three server/cluster/src/saved_copies.rs \
   'AcknowledgedBy::OneReplica => self.for_one_replica,' \
   'AcknowledgedBy::OneReplica => self.for_majority,'
 mutant contested_write_kept planned_stops/a_sloppy_write server/engine/src/control/copies/receive.rs \
   'if self.saved.knows_single_copies() && ' \
   'if false && self.saved.knows_single_copies() && '
-mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped server/engine/src/control/saved_copies.rs \
-  'return if is_rebuilt {' \
-  'return if false && is_rebuilt {'
-mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts server/engine/src/control/copy_history.rs \
-  'self.isolated.get(&partition)' \
-  'self.isolated.get(&partition).filter(|_| false)'
-mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica server/engine/src/control/copy_history.rs \
-  'complete_since: self.complete_since(partition), counted_until' \
-  'complete_since: UnixMillis(0), counted_until'
 # Witness records.
 mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append server/cluster/src/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
@@ -212,13 +203,13 @@ mutant recovering_reads rules/a_recovering_replica_does_not server/engine/src/re
   'shared.counts_in_quorum(topology, partition) || is_last_resort()' \
   'true || is_last_resort()'
 mutant recovering_orders rules/a_recovering_replica_orders server/engine/src/worker/write/leader.rs \
-  'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {' \
-  'if false {' \
+  'if !serves {' \
+  'if false && !serves {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
-mutant recovery_from_one_source one_dead_and_one_restarting server/engine/src/control/copies/mod.rs \
-  '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
-  '1'
+mutant recovery_from_one_source one_dead_and_one_restarting server/cluster/src/recovery/state.rs \
+  'Self::New | Self::Rebuilding => vouchers_needed(replicas),' \
+  'Self::New | Self::Rebuilding => 1,'
 mutant recovery_forgets_promises rules/recovery_brings_back_the_promise server/engine/src/control/copies/receive.rs \
   'self.shared.store.replication().raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
@@ -358,17 +349,17 @@ mutant reads_pass_over_new_homes rules/no_read server/engine/src/worker/read/gat
 mutant gone_at_once rules/a_member_that_is server/cluster/src/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
-mutant leavers_copy_lost what_a_leaver_held server/engine/src/control/copies/mod.rs \
+mutant leavers_copy_lost what_a_leaver_held server/cluster/src/recovery/intact.rs \
   'next.len() < replicas.len()' \
-  'false'
-mutant dead_leaver_waited_for a_leaver_that_dies server/engine/src/control/copies/mod.rs \
-  'vouchers_needed(replicas.len()) - usize::from(is_complete)' \
-  'vouchers_needed(replicas.len())'
+  'next.is_empty()'
+mutant dead_leaver_waited_for a_leaver_that_dies server/cluster/src/recovery/state.rs \
+  'Self::Saved(_) | Self::Merging => vouchers_needed(replicas) - 1,' \
+  'Self::Saved(_) | Self::Merging => vouchers_needed(replicas),'
 
 # Forced removals and cancelled drains.
 mutant forced_ring_starts_empty removals/survivors_of server/engine/src/control/ring.rs \
-  'inherits_copies(before, &layout.config)' \
-  'inherits_copies(before, &layout.config) && false'
+  'if inherits_copies(before, config) =>' \
+  'if inherits_copies(before, config) && false =>'
 mutant earlier_release_cancels removals/a_leave_is server/cluster/src/ring/cancel.rs \
   'if is_cancellation {' \
   'if is_cancellation && false {'
@@ -389,12 +380,9 @@ mutant tombstones_for_a_moment rules/what_was_deleted_does_not server/store/src/
 mutant expired_forgotten rules/what_has_expired server/store/src/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
-mutant outdated_copy_kept rules/who_returns server/engine/src/control/copies/mod.rs \
-  'RecoveryCause::Incomplete => (vouchers_needed(replicas.len()) - 1).max(1),' \
-  'RecoveryCause::Incomplete => 0,'
-mutant sleeper_counts rules/who_returns server/engine/src/control/peers/isolation.rs \
-  'limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL)' \
-  'limit * 1000'
+mutant outdated_copy_kept outages/a_copy_that_has_missed_two server/engine/src/control/copies/layout.rs \
+  'is_trusted && is_intact(' \
+  'true || is_trusted && is_intact('
 mutant flush_not_told rules/what_was_flushed server/engine/src/control/peers/mod.rs \
   'self.shared.flushes().merge(status.flush);' \
   ''
@@ -594,7 +582,7 @@ mutant multi_get_has_level_of_first_key sim server/engine/src/worker/fast_path/m
   'let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();' \
   'let has_one_level = true;'
 mutant fast_set_on_copy_that_slept entry_points/a_node_that_was_removed server/engine/src/worker/fast_path/mod.rs \
-  '&& self.shared.counts_in_quorum(topology, partition);' \
+  '&& self.shared.serves(topology, partition, level);' \
   '&& true;'
 mutant fast_set_ignores_new_ring entry_points/a_worker_that_is_preempted server/engine/src/worker/fast_path/mod.rs \
   'if !self.shared.topologies.is_current(topology) {' \
@@ -639,9 +627,9 @@ mutant confirming_leader_is_no_author repair/a_version_that_another server/engin
 mutant retried_touch_reports_a_miss a_touch_that_took_effect server/engine/src/worker/write/retry.rs \
   'Mutation::Touch(_) => MutationOutcome::Touched,' \
   'Mutation::Touch(_) => return Resolution::Run,'
-mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not server/engine/src/control/copies/mod.rs \
-  '(becomes_keeper && has_source())' \
-  'becomes_keeper'
+mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not server/engine/src/control/copies/layout.rs \
+  '&& !topology.has_stopped(*slot)' \
+  ''
 mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected server/engine/src/worker/write/mod.rs \
   'write.redirects.wrapping_add(1)' \
   'write.redirects.saturating_add(1)'
@@ -691,9 +679,9 @@ mutant heard_leader_deposed partial_failures/a_leader_that server/engine/src/wor
 mutant hopeless_write_retried partial_failures/without_a_quorum server/engine/src/worker/write/mod.rs \
   'if has_no_destination(ctx, write) {' \
   'if false {'
-mutant survivor_stops_serving partial_failures/at_level_one_a_survivor server/engine/src/control/copies/mod.rs \
-  'set_unverified(partition, true)' \
-  'set_unverified(partition, false)'
+mutant survivor_stops_serving partial_failures/at_level_one_a_survivor server/engine/src/state/copies/status.rs \
+  '!topology.was_paused() && self.roles.is_synced(partition)' \
+  'self.counts_in_quorum(topology, partition)'
 mutant unverified_writer_passed_over partial_failures/at_level_one_a_survivor server/engine/src/worker/read/gather.rs \
   'if is_incomplete && self.has_just_written(key, from) {' \
   'if false && is_incomplete && self.has_just_written(key, from) {'
@@ -717,9 +705,9 @@ mutant served_miss_is_a_loss uses/a_miss_is_no_loss server/engine/src/worker/rea
 
 # Planned operations that lose values.
 mutant keeper_asks_one_source sim/no_planned_operation server/engine/src/control/copies/mod.rs \
-  'if self.shared.keepers.has_spares() || is_isolated {' \
-  'if is_isolated {'
-mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values server/engine/src/control/copies/mod.rs \
+  'let has_spares = self.shared.keepers.has_spares();' \
+  'let has_spares = false;'
+mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values server/engine/src/control/copies/layout.rs \
   'Some(slot) == me || topology.is_up(slot)' \
   'Some(slot) == me || true'
 mutant restarted_keeper_trusted sim/no_planned_operation server/store/src/shard/spares.rs \
@@ -758,9 +746,6 @@ mutant late_member_left_out planned_stops/a_member_that_comes server/cluster/src
 mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer server/cluster/src/loading.rs \
   'self.0.insert(name, LoadingNode { percent, changed_at: now, steps });' \
   ''
-mutant lone_node_recovers planned_stops/a_lone_node server/engine/src/control/peers/isolation.rs \
-  'ring_members(&self.shared.topology()).len() <= 1' \
-  'false'
 
 # Witness records without keys.
 mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring server/store/src/records/table.rs \
@@ -797,9 +782,9 @@ mutant no_history_is_clean large_partitions/repair_scans server/cluster/src/repa
   '!state.has_differed || has_same_writes' \
   '!state.has_differed'
 mutant unproven_stay_after_one_step large_partitions/a_recovered_copy server/engine/src/control/copies/completion.rs \
-  '!self.drop_unproven(&recovered, &budget)' \
-  '(!self.drop_unproven(&recovered, &budget) && false)'
-mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks server/engine/src/control/copies/mod.rs \
+  '!self.drop_unproven(now, &recovered, &budget)' \
+  '(!self.drop_unproven(now, &recovered, &budget) && false)'
+mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks server/engine/src/control/copies/layout.rs \
   'self.awaits_ranks = self.shared.keepers.has_spares();' \
   ''
 mutant steps_have_no_budget large_partitions/a_partition_moves server/store/src/scan.rs \
@@ -982,7 +967,7 @@ mutant unused_copies_not_saved planned_stops/nodes_that_are_stopped server/engin
 mutant stop_before_confirmation planned_stops/a_stop_right_after server/engine/src/control/operator.rs \
   'self.departure.wait_for_confirmation(now);' \
   ''
-mutant founders_given_up planned_stops/founders_that_hang server/engine/src/control/inquiry.rs \
+mutant founders_given_up planned_stops/founders_that_hang server/engine/src/control/copies/inquiry.rs \
   'if awaits_founder =>' \
   'if false && awaits_founder =>'
 mutant new_ring_begins_earlier planned_stops/clocks_that_are_set server/cluster/src/stop_time.rs \
@@ -1038,48 +1023,12 @@ mutant late_nodes_of_zone_removed zones/a_ring_waits server/cluster/src/ring/nex
   'awaited_at.unwrap_or(since).min(since)'
 
 # Long outages.
-mutant isolated_copy_not_awaited outages/two_empty_nodes server/engine/src/control/saved_copies.rs \
-  'self.is_inquiring() || self.provenance(partition).is_some()' \
-  'self.is_inquiring() || self.is_verifying(partition)'
-mutant isolated_copy_not_awaited_in_seeds sim/a_long_outage server/engine/src/control/saved_copies.rs \
-  'self.is_inquiring() || self.provenance(partition).is_some()' \
-  'self.is_inquiring() || self.is_verifying(partition)'
-mutant isolated_copy_confirms_none outages/one_crash_beside_a_hang server/engine/src/control/saved_copies.rs \
-  'self.history.of_isolated(partition).or_else(saved)' \
-  'saved()'
-mutant isolated_copy_confirms_none_in_seeds sim/a_long_outage server/engine/src/control/saved_copies.rs \
-  'self.history.of_isolated(partition).or_else(saved)' \
-  'saved()'
-mutant excluded_copy_confirmed outages/a_copy_that_the_others server/engine/src/control/copy_history.rs \
-  'self.complete_since[partition.index()] = now;' \
-  'let _ = now;'
-mutant excluded_copy_confirmed_in_seeds sim/a_long_outage server/engine/src/control/copy_history.rs \
-  'self.complete_since[partition.index()] = now;' \
-  'let _ = now;'
-mutant refounding_without_consent sim/a_long_outage server/cluster/src/recovery/progress.rs \
-  'if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {' \
-  'if true {'
-mutant cut_off_copy_counts sim/a_long_outage server/engine/src/control/peers/isolation.rs \
-  'None if has_changed => self.isolation.clone(),' \
-  'None if has_changed => None,'
-mutant removable_minority_serves sim/a_long_outage server/engine/src/control/peers/isolation.rs \
-  'if may_be_proposed && is_majority(silent.len()) {' \
-  'if false {'
-mutant outdated_progress_kept outages/what_an_isolated_node server/engine/src/control/copies/mod.rs \
-  '} else if self.is_owned(partition) {' \
-  '} else if false {'
-mutant shorter_timeouts_ignored outages/a_node_that_waits_longer server/engine/src/control/peers/timeouts.rs \
-  'others.fold(own.refound_after, Duration::min)' \
-  'own.refound_after'
-mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage server/engine/src/control/peers/timeouts.rs \
-  'others.fold(own.refound_after, Duration::min)' \
-  'own.refound_after'
+mutant mark_refuses_level_one outages/keys_at_level_one server/engine/src/replica/mod.rs \
+  'None if stamp > held.eviction_mark().stamp' \
+  'None if false'
 mutant suspects_not_probed sim/a_long_outage server/cluster/src/membership/rings.rs \
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
-mutant last_entries_return sim/a_long_outage server/cluster/src/recovery/last_entries.rs \
-  'progress.source(slot).is_some() && has_entries(partition)' \
-  'false'
 mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token server/engine/src/worker/write/replay.rs \
   'if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {' \
   'if false {'
@@ -1091,7 +1040,7 @@ mutant failed_takeover_wins level_one/a_failed_takeover server/engine/src/worker
 mutant failed_takeover_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
-mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/recovery.rs \
+mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/recovery/mod.rs \
   'progress.common_promise()' \
   'Ballot::NONE'
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late server/engine/src/worker/write/attempt.rs \
@@ -1109,9 +1058,6 @@ mutant same_token_hides_write_in_seeds sim/a_long_outage server/engine/src/worke
 mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
   'if false {'
-mutant isolated_copy_writes_first partial_failures/at_level_one_a_complete_copy server/engine/src/worker/write/unordered.rs \
-  '    !will_come_back' \
-  '    true'
 mutant lookup_outlives_flush flush/a_flush_during_a_lookup server/engine/src/worker/write/certainty.rs \
   'was_found_absent || is_flushed' \
   'was_found_absent || (is_flushed && false)'

@@ -296,7 +296,7 @@ tests:
           - exp_labels: {severity: "critical", instance: "n1:11213", job: "memring"}
             exp_annotations:
               summary: "memring node n1:11213 may have lost data"
-              description: "Too many replicas failed at once. The node declared the remaining data complete, so acknowledged writes may be lost."
+              description: "Too many replicas failed at once. The items of those partitions miss until clients write them again, or more copies return."
               runbook_url: docs/runbooks.md#memringpartitionsrefounded
   - name: MemringTombstonesDropped
     interval: 1m

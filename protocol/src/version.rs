@@ -100,6 +100,11 @@ impl Stamp {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Ballot(pub u64);
 
+/// The round of a term that begins at this time: the milliseconds since 2025.
+pub fn round_at(unix_ms: u64) -> u64 {
+    unix_ms.saturating_sub(STAMP_EPOCH_UNIX_MS)
+}
+
 impl Ballot {
     /// No term yet: below every ballot that a node can hold.
     pub const NONE: Self = Self(0);

@@ -87,8 +87,14 @@ fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale()
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
-fn a_long_outage_of_most_real_nodes_loses_only_what_the_survivor_lacks() {
+fn a_long_outage_of_most_real_nodes_brings_no_old_value_back() {
     run_scenario("outages");
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
+fn real_nodes_that_are_removed_behind_a_cut_serve_no_old_value() {
+    run_scenario("removal");
 }
 
 #[test]

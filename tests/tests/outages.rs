@@ -1,8 +1,10 @@
-//! Outages that last longer than `--refound-after`: a loss excuses only the writes that no reachable replica has kept.
+//! Outages that last longer than the timers: a lost copy counts as an evicted one, and no old value returns.
 
 use std::time::Duration;
 
-use memring_engine::state::{Levels, UnmetPolicy};
+use memring_cluster::lease::{FENCE_WAIT, LEASE_TIME};
+use memring_engine::state::{Levels, Settings, UnmetPolicy};
+use memring_protocol::level::Level;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::node_options::{AbsenceTimeouts, NodeOptions};
@@ -96,63 +98,182 @@ fn one_crash_beside_a_hang_loses_nothing() {
     });
 }
 
+/// Stores "new" in every key while a node is cut off, and leaves it so.
+fn overwrite_without(cluster: &mut Cluster, node: usize) {
+    let others = cluster.isolate(node);
+    cluster.run_for(seconds(2));
+    set_all(cluster, others[0], "new");
+}
+
 #[test]
-fn two_empty_nodes_count_only_once_they_have_the_survivors_items() {
-    for_seeds(3, |seed| {
-        let mut cluster = equal_nodes(seed);
+fn two_crashes_cost_the_items_and_bring_no_old_value_back() {
+    for downtime in [millis(100), OUTAGE, 3 * OUTAGE] {
+        let mut cluster = equal_nodes(1);
+        overwrite_without(&mut cluster, 0);
+
         cluster.crash(1);
         cluster.crash(2);
-        cluster.run_for(OUTAGE);
+        cluster.network.heal();
+        cluster.run_for(downtime);
         cluster.start_all(&[1, 2]);
 
-        let mut deleted = Vec::new();
-        for key in keys() {
-            let response = cluster.call(1, &format!("delete {key}"));
-            assert_ne!(response, Some(Response::NotFound), "{key}");
-            deleted.extend((response == Some(Response::Deleted)).then_some(key));
-            cluster.run_for(millis(30));
-        }
-
-        cluster.await_healthy(&ALL, RECOVERS_WITHIN);
-        assert!(!deleted.is_empty(), "the cluster has recovered too late for the test");
-        assert!(deleted.iter().all(|key| !cluster.finds(0, key)));
-    });
-}
-
-/// Lets nodes 1 and 2 continue without the writes that node 0 has kept. Those must stay lost when it returns.
-fn assert_refounding_is_final(mut cluster: Cluster) {
-    // Only nodes 0 and 2 get the new values. Node 2 returns empty, and continues from the copy of node 1.
-    cluster.isolate(1);
-    cluster.run_for(seconds(2));
-    set_all(&mut cluster, 0, "new");
-
-    cluster.crash(2);
-    cluster.network.heal();
-    cluster.isolate(0);
-    cluster.start(2);
-    cluster.run_for(OUTAGE);
-    assert_eq!(cluster.get(1, "key-0").as_deref(), Some("old"));
-
-    cluster.network.heal();
-    assert_reads(&mut cluster, &ALL, seconds(5), Some("old"));
-    assert_recovered(&mut cluster, Some("old"));
+        assert_reads(&mut cluster, &ALL, seconds(10), None);
+        assert_recovered(&mut cluster, None);
+        set_all(&mut cluster, 0, "newer");
+        assert_recovered(&mut cluster, Some("newer"));
+    }
 }
 
 #[test]
-fn a_copy_that_the_others_have_continued_without_does_not_count_again() {
-    for_seeds(2, |seed| assert_refounding_is_final(equal_nodes(seed)));
-}
-
-#[test]
-fn a_node_that_waits_longer_than_the_others_does_not_count_after_their_refounding() {
+fn two_returning_copies_prove_what_a_third_has_given_up() {
     for_seeds(2, |seed| {
-        let patient = options(AbsenceTimeouts { refound_after: seconds(120), ..TIMEOUTS });
-        assert_refounding_is_final(filled_cluster(seed, [patient, options(TIMEOUTS), options(TIMEOUTS)]));
+        let mut cluster = equal_nodes(seed);
+        overwrite_without(&mut cluster, 1);
+
+        // Node 2 returns empty, and finds only the outdated copy of node 1.
+        cluster.crash(2);
+        cluster.network.heal();
+        cluster.isolate(0);
+        cluster.start(2);
+        cluster.run_for(3 * OUTAGE);
+
+        cluster.set(1, "other", "value");
+        assert!(keys().all(|key| cluster.get(1, &key).is_none()));
+
+        cluster.network.heal();
+        cluster.run_for(seconds(10));
+        assert_recovered(&mut cluster, Some("new"));
     });
 }
 
 #[test]
-fn what_an_isolated_node_has_fetched_before_a_refounding_does_not_count() {
+fn a_write_wins_over_a_copy_that_the_others_have_continued_without() {
+    let mut cluster = equal_nodes(1);
+    cluster.isolate(0);
+    cluster.restart_after(2, millis(100));
+    cluster.run_for(OUTAGE);
+
+    for key in keys() {
+        assert_eq!(cluster.call(1, &format!("delete {key}")), Some(Response::NotFound));
+    }
+
+    cluster.network.heal();
+    assert_reads(&mut cluster, &ALL, seconds(5), None);
+    assert_recovered(&mut cluster, None);
+}
+
+#[test]
+fn keys_at_level_one_are_copied_from_a_single_survivor() {
+    let adjust = |settings: &mut Settings| (settings.read, settings.write) = (Some(Level::One), Some(Level::One));
+    let mut cluster = Cluster::started(ClusterOptions { adjust, ..ClusterOptions::without_hints() }, 1);
+    set_all(&mut cluster, 0, "old");
+    cluster.run_for(seconds(1));
+
+    cluster.crash(1);
+    cluster.crash(2);
+    cluster.start_all(&[1, 2]);
+    cluster.await_healthy(&ALL, RECOVERS_WITHIN);
+
+    // The survivor has not learned the ballots of the others.
+    let later: Vec<_> = (0..KEYS).map(|number| format!("later-{number}")).collect();
+    later.iter().for_each(|key| cluster.set(0, key, "value"));
+    cluster.run_for(millis(500));
+    assert!(keys().chain(later).all(|key| ALL.into_iter().all(|node| cluster.holds(node, &key))));
+}
+
+/// Five nodes that remove an absent one quickly, with "old" in every key.
+fn five_nodes(replicas: u8) -> Cluster {
+    let adjust = |settings: &mut Settings| {
+        (settings.refound_after, settings.remove_after) = (seconds(2), Some(seconds(2)));
+    };
+
+    let mut cluster = Cluster::started(ClusterOptions { replicas, adjust, ..ClusterOptions::ring_of(5) }, 1);
+    set_all(&mut cluster, 0, "old");
+    cluster.run_for(seconds(1));
+    cluster
+}
+
+#[test]
+fn the_two_sides_of_a_partition_never_serve_the_same_key() {
+    for replicas in [1, 3] {
+        let mut cluster = five_nodes(replicas);
+        cluster.network.split(&[0, 1, 2], &[3, 4]);
+        cluster.run_for(seconds(5));
+
+        let serves = |cluster: &mut Cluster, key: &str| cluster.finds(3, key);
+        let contested: Vec<_> = keys().filter(|key| serves(&mut cluster, key)).take(10).collect();
+        assert_eq!(contested.len(), 10, "the smaller side serves the keys whose replicas it has");
+
+        let mut taken_over = 0;
+        for _ in 0..3 * FENCE_WAIT.as_secs() {
+            cluster.run_for(seconds(1));
+            taken_over = 0;
+            for key in &contested {
+                if cluster.try_set(0, key, "new") == Some(Response::Stored) {
+                    taken_over += 1;
+                    assert!(!serves(&mut cluster, key), "{key} with {replicas} replicas");
+                }
+            }
+            if taken_over == contested.len() {
+                break;
+            }
+        }
+        assert_eq!(taken_over, contested.len());
+    }
+}
+
+#[test]
+fn a_node_without_a_lease_fails_at_once_above_level_one_and_still_serves_level_one() {
+    for replicas in [1, 3] {
+        let mut cluster = five_nodes(replicas);
+        let key = keys()
+            .find(|key| cluster.replicas_of(3, key).iter().filter(|node| **node >= 3).count() * 2 > replicas.into());
+        let key = key.expect("the smaller side has most replicas of some keys");
+
+        cluster.network.split(&[0, 1, 2], &[3, 4]);
+        cluster.run_for(LEASE_TIME);
+
+        for node in [3, 4] {
+            let (response, took) = cluster.timed(node, &format!("set {key} 0 0 3\r\nnew"));
+            assert!(response.is_some_and(|response| is_error(&response)) && took < millis(100), "{took:?}");
+            assert!(!cluster.finds(node, &key));
+
+            let code = |cluster: &mut Cluster, line: String| cluster.meta(node, &line).map(|reply| reply.code);
+            assert_eq!(code(&mut cluster, format!("ms {key} 3 Lone\r\none")).as_deref(), Some("HD"));
+            assert_eq!(code(&mut cluster, format!("mg {key} Lone")).as_deref(), Some("HD"));
+        }
+    }
+}
+
+#[test]
+fn a_copy_that_has_missed_two_moves_is_emptied() {
+    let options = ClusterOptions { nodes: 4, expect: Some(3), ..ClusterOptions::without_hints() };
+    let mut cluster = Cluster::new(options, 1);
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, RECOVERS_WITHIN);
+    set_all(&mut cluster, 1, "old");
+    cluster.run_for(seconds(1));
+
+    // The new node takes some of the partitions of node 0, which are then overwritten and forgotten.
+    cluster.isolate(0);
+    cluster.start(3);
+    assert!(cluster.run_until(2 * RECOVERS_WITHIN, |cluster| cluster.epoch(1) == 3));
+    for key in keys() {
+        assert_eq!(cluster.call(1, &format!("set {key} 0 5 3\r\nnew")), Some(Response::Stored));
+    }
+    cluster.run_for(seconds(60));
+
+    // The drain gives them back.
+    cluster.drain(2);
+    assert!(cluster.run_until(2 * RECOVERS_WITHIN, |cluster| cluster.epoch(1) == 5));
+    cluster.network.heal();
+
+    assert_reads(&mut cluster, &[0, 1, 3], seconds(20), None);
+    assert!(cluster.count(0, "partitions_emptied") > 0);
+}
+
+#[test]
+fn what_a_node_has_fetched_from_a_source_that_was_lost_since_needs_a_second_voucher() {
     for_seeds(2, |seed| {
         let mut cluster = equal_nodes(seed);
 

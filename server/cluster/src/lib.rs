@@ -10,6 +10,7 @@
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
 //! | Which peers should this node use? | [`health`], [`links`], [`ping_schedule`] |
 //! | Who should lead a partition? | [`leadership`] |
+//! | May a node that is cut off serve, and may a move end without it? | [`lease`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
 //! | What time is it, and when may a flush be forgotten? | [`now`], [`clocks`], [`stop_time`], [`prefix_retention`] |
@@ -28,6 +29,7 @@ pub mod forecast;
 pub mod health;
 pub mod hints;
 pub mod leadership;
+pub mod lease;
 pub mod lineage;
 pub mod links;
 mod loading;

@@ -7,8 +7,8 @@
 //!
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
 //! this one has not received or has evicted. So one more replica is queried, and the newer reply counts. If no
-//! copy is complete, the read starts again as a *last resort*, which accepts a copy that is being verified. It
-//! does so at once if such a copy has just taken a write, which a complete copy may lack.
+//! copy counts, a read at level one starts again as a *last resort*, which accepts a copy whose node has no
+//! [lease](crate::lease). It does so at once if such a copy has just taken a write, which the others may lack.
 //!
 //! A replica with a witness record counts like any other, and the read goes on until a replica has sent the value. If
 //! none has it, the read is a miss.
@@ -85,6 +85,17 @@ enum MissRetry {
     Taken,
 }
 
+/// Whether a read accepts the copy of a node without a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LastResort {
+    /// It does not, because its level is above one.
+    Forbidden,
+    /// It does if no other copy counts.
+    Allowed,
+    /// It does.
+    Taken,
+}
+
 /// The query for a version that asks the second replica in advance, so that a miss at level one takes one round trip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Probe {
@@ -151,9 +162,9 @@ pub struct ReadOp {
     is_disputed: bool,
     /// Whether the key may have moved. A replica that has just started and has no ring config is no sign of that.
     may_have_moved: bool,
-    /// Whether a replica has refused because its copy is incomplete.
+    /// Whether a replica has refused because its copy does not count.
     has_met_recovery: bool,
-    is_last_resort: bool,
+    last_resort: LastResort,
     /// The nodes that take the key over from its only replica. They may be queried if that one cannot answer.
     successors: Slots,
     /// Whether one of them has become a candidate. Its copy is new, so it is no last resort.
@@ -201,7 +212,7 @@ impl ReadOp {
             is_disputed: false,
             may_have_moved: false,
             has_met_recovery: false,
-            is_last_resort: false,
+            last_resort: LastResort::Forbidden,
             successors: Slots::new(),
             has_tried_successor: false,
         }
@@ -223,6 +234,12 @@ impl ReadOp {
         self.staying = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index])).collect();
         self.staying_needed = staying_needed as u32;
         self
+    }
+
+    /// Sets whether the read accepts a copy without a lease. Call it before the first step.
+    #[inline]
+    pub fn set_last_resort(&mut self, last_resort: LastResort) {
+        self.last_resort = last_resort;
     }
 
     /// Queries this replica next, if it has not been queried, the level needs several replies, and no member moves.
@@ -260,9 +277,9 @@ impl ReadOp {
         self.probe == Probe::Sent && mode == ReadMode::Digest
     }
 
-    /// Whether the queries accept a copy that is being verified.
+    /// Whether the queries accept a copy without a lease.
     pub fn is_last_resort(&self) -> bool {
-        self.is_last_resort
+        self.last_resort == LastResort::Taken
     }
 
     /// The next step. Call it until it is `None`, at first and after every answer.
@@ -319,7 +336,7 @@ impl ReadOp {
         }
 
         // Too few answers can still arrive, so query one more replica.
-        match self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) {
+        match self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.take_last_resort()) {
             Some(index) => Some(self.query(index, self.next_query_mode())),
             None => self.conclude_without_candidates(),
         }
@@ -410,7 +427,7 @@ impl ReadOp {
     }
 
     /// Goes to the last resort without querying the remaining replicas. Call it when a replica that has just taken a
-    /// write has refused the read: another copy may have become complete since then, without that write.
+    /// write has refused the read: another copy may lack that write.
     #[cold]
     pub fn skip_to_last_resort(&mut self) {
         if self.may_try_last_resort() && self.successors.is_empty() {
@@ -552,12 +569,12 @@ impl ReadOp {
 
     /// Starts again with the first candidate, if one copy is enough and all have refused or are lost.
     #[cold]
-    fn last_resort(&mut self) -> Option<usize> {
+    fn take_last_resort(&mut self) -> Option<usize> {
         if !self.may_try_last_resort() {
             return None;
         }
 
-        self.is_last_resort = true;
+        self.last_resort = LastResort::Taken;
         self.queried = 0;
         self.stalled = BitSet::EMPTY;
         self.next_candidate()
@@ -565,7 +582,7 @@ impl ReadOp {
 
     fn may_try_last_resort(&self) -> bool {
         let may_help = self.miss_retry == MissRetry::IfMissing && self.has_met_recovery && !self.may_have_moved;
-        may_help && !self.is_last_resort && !self.has_tried_successor
+        may_help && self.last_resort == LastResort::Allowed && !self.has_tried_successor
     }
 
     /// Makes a successor the next candidate. Its copy is enough, so no staying replica has to answer.
@@ -706,6 +723,7 @@ mod tests {
         let query = |number| vec![ReadStep::Query(slot(number), ReadMode::Value)];
 
         let (mut op, _) = read(1);
+        op.set_last_resort(LastResort::Allowed);
         assert_eq!(refuse_and_skip(&mut op), (query(0), true));
         assert_eq!(refuse_and_skip(&mut op), (query(1), true));
 

@@ -13,10 +13,11 @@ use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::LastStop;
-use memring_protocol::ring::{NodeName, Placement, RingConfig};
+use memring_protocol::ring::{Epoch, NodeName, Placement, RingConfig};
 use memring_protocol::version::Slot;
 
 use super::quorum::Slots;
+use super::recovery::{CopyState, Position, is_intact};
 use super::ring::check_config;
 use super::stop_time::StopTimeError;
 use super::voucher::vouchers_needed;
@@ -50,16 +51,17 @@ pub enum SavedCopyError {
 }
 
 /// The fewest replicas that may have acknowledged a write.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum AcknowledgedBy {
     /// Every write has reached a majority.
+    #[default]
     Majority,
     /// One replica alone may have had a write, so all of them are needed to find it.
     OneReplica,
 }
 
 /// The other replicas that a saved copy must be compared with before it counts.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SavedCopyQuorum {
     /// The replicas that can count, by their slots in the running ring.
     pub replicas: Slots,
@@ -81,21 +83,52 @@ impl SavedCopyQuorum {
 
 /// The [`Placement`] in which the last writes were acknowledged.
 pub struct SavedPlacement {
-    current: Placement,
-    /// Set if a move may have ended without the knowledge of the returning nodes.
-    next: Option<Placement>,
-    /// The slot that each member of that placement has in the running ring.
+    /// The config in which this node has stopped.
+    saved: PlacedConfig,
+    /// The last config in which writes were acknowledged.
+    last: PlacedConfig,
+    /// Whether the move in that config may have ended without the knowledge of the returning nodes.
+    may_have_moved: bool,
+    /// The slot that each member of that config has in the running ring.
     slots: LiteMap<Slot, Slot>,
 }
 
+/// The replicas of each partition under a config, and this node's slot in it.
+struct PlacedConfig {
+    epoch: Epoch,
+    me: Option<Slot>,
+    current: Placement,
+    next: Option<Placement>,
+}
+
+impl PlacedConfig {
+    fn new(config: &RingConfig, name: &NodeName) -> Self {
+        Self {
+            epoch: config.epoch,
+            me: config.member_named(name).map(|member| member.slot),
+            current: Placement::current(config),
+            next: config.is_in_transition().then(|| Placement::next(config)),
+        }
+    }
+
+    fn next_replicas(&self, partition: Partition) -> Option<&[Slot]> {
+        self.next.as_ref().map(|next| next.replicas_of(partition))
+    }
+
+    fn position(&self, partition: Partition) -> Position {
+        Position::new(self.epoch, self.me, self.current.replicas_of(partition), self.next_replicas(partition))
+    }
+}
+
 impl SavedPlacement {
-    /// The placement for a node that stopped in the config `saved`, and finds its ring still running.
-    pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
-        Self::new(saved, running, running)
+    /// The placement for the node `name`, which stopped in the config `saved` and finds its ring still running.
+    pub fn in_same_ring(name: &NodeName, saved: &RingConfig, running: &RingConfig) -> Self {
+        Self::new(name, saved, running, running)
     }
 
     /// The placement for a founder of a new ring. `stops` has how each of its members last stopped, this node included.
     pub fn in_new_ring(
+        name: &NodeName,
         saved: &RingConfig,
         running: &RingConfig,
         stops: &LiteMap<NodeName, LastStop>,
@@ -109,29 +142,30 @@ impl SavedPlacement {
             return Err(SavedCopyError::TooFew { back, voters });
         }
 
-        let mut placement = Self::new(saved, last, running)?;
         let are_all_back = last.members.iter().all(|member| is_back(&member.name));
-        if last.is_in_transition() && !are_all_back {
-            placement.next = Some(Placement::next(last));
-        }
-        Ok(placement)
+        Ok(Self { may_have_moved: !are_all_back, ..Self::new(name, saved, last, running) })
     }
 
-    fn new(saved: &RingConfig, last: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
-        // Within two configs this node could have lost a partition, missed writes, and become its replica again.
-        if last.epoch.0.abs_diff(saved.epoch.0) > 1 {
-            return Err(SavedCopyError::Moved);
-        }
-
+    fn new(name: &NodeName, saved: &RingConfig, last: &RingConfig, running: &RingConfig) -> Self {
         let slots = last.members.iter().filter_map(|old| Some((old.slot, running.member_named(&old.name)?.slot)));
-        Ok(Self { current: Placement::current(last), next: None, slots: slots.collect() })
+        Self {
+            saved: PlacedConfig::new(saved, name),
+            last: PlacedConfig::new(last, name),
+            may_have_moved: false,
+            slots: slots.collect(),
+        }
     }
 
-    /// The replicas that the saved copy of the member `me` needs. `None` if that member was no replica of the
-    /// partition.
+    /// The replicas that this node's saved copy needs, by their slots in the running ring, in which this node has the slot
+    /// `me`. `None` if the copy is not intact.
     pub fn quorum_for(&self, partition: Partition, me: Slot) -> Option<SavedCopyQuorum> {
-        let current = self.current.replicas_of(partition);
-        let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));
+        // A file does not say whether its copies had finished merging.
+        if !is_intact(self.saved.position(partition), self.last.position(partition), &CopyState::Merging) {
+            return None;
+        }
+
+        let current = self.last.current.replicas_of(partition);
+        let next = self.last.next_replicas(partition).filter(|_| self.may_have_moved).unwrap_or(current);
 
         // Either replica set may have had the last writes, so only the members of both can count. Slots may differ in
         // the running ring, and are translated.
@@ -169,7 +203,7 @@ fn newest_config<'a>(
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::ring::{Epoch, MemberStatus, RingId, RingMember, Share};
+    use memring_protocol::ring::{MemberStatus, RingId, RingMember, Share};
 
     use super::*;
 
@@ -200,7 +234,7 @@ mod tests {
     #[test]
     fn a_saved_copy_needs_one_of_two_others_at_quorum_and_both_at_level_one() {
         let (old, new) = (ring(1, 4, &[1, 2, 3]), ring(2, 1, &[2, 3, 4]));
-        let succession = SavedPlacement::in_new_ring(&old, &new, &stops(&[(2, &old), (3, &old)])).unwrap();
+        let succession = SavedPlacement::in_new_ring(&name(2), &old, &new, &stops(&[(2, &old), (3, &old)])).unwrap();
         let partition = Partition::new(7).unwrap();
         let quorum_for = succession.quorum_for(partition, slot(0)).unwrap();
         assert_eq!(
@@ -217,16 +251,27 @@ mod tests {
     #[test]
     fn a_new_ring_inherits_only_from_a_majority_that_knows_the_last_config() {
         let (old, new) = (ring(1, 4, &[1, 2, 3, 4, 5]), ring(2, 1, &[1, 2, 3, 4, 5]));
-        let objection = |stops| SavedPlacement::in_new_ring(&old, &new, &stops).err();
+        let objection = |stops| SavedPlacement::in_new_ring(&name(1), &old, &new, &stops).err();
         assert_eq!(objection(stops(&[(1, &old), (2, &old)])), Some(SavedCopyError::TooFew { back: 2, voters: 5 }));
         assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &old)])), None);
-        let (later, other) = (ring(1, 6, &[2, 3, 4, 5]), ring(9, 4, &[3]));
-        assert_eq!(objection(stops(&[(1, &old), (2, &old), (3, &later), (4, &later)])), Some(SavedCopyError::Moved));
+        let other = ring(9, 4, &[3]);
         assert_eq!(
             objection(stops(&[(1, &old), (2, &old), (3, &other)])),
             Some(SavedCopyError::ForeignMember(name(3)))
         );
-        assert_eq!(SavedPlacement::in_same_ring(&old, &later).err(), Some(SavedCopyError::Moved));
+    }
+
+    #[test]
+    fn a_saved_copy_is_kept_through_one_move_that_takes_no_replica_away() {
+        let old = ring(1, 4, &[1, 2, 3, 4]);
+        let kept = |running: RingConfig| {
+            let placement = SavedPlacement::in_same_ring(&name(1), &old, &running);
+            Partition::all().any(|partition| placement.quorum_for(partition, slot(0)).is_some())
+        };
+
+        assert!(kept(ring(1, 6, &[1, 2, 3])));
+        assert!(!kept(ring(1, 7, &[1, 2, 3])));
+        assert!(!kept(RingConfig { replicas: 2, ..ring(1, 6, &[1, 2, 3, 4]) }));
     }
 
     #[test]
@@ -234,7 +279,7 @@ mod tests {
         let (mut old, new) = (ring(1, 4, &[1, 2, 3, 4]), ring(2, 1, &[1, 2, 3, 4]));
         old.members[3].standing = MemberStatus::Leaving;
         let most_needed = |back: &[(u16, &RingConfig)]| {
-            let succession = SavedPlacement::in_new_ring(&old, &new, &stops(back)).unwrap();
+            let succession = SavedPlacement::in_new_ring(&name(1), &old, &new, &stops(back)).unwrap();
             Partition::all()
                 .filter_map(|of| Some(succession.quorum_for(of, slot(0))?.needed(AcknowledgedBy::OneReplica)))
                 .max()

@@ -17,12 +17,6 @@ pub fn vouchers_needed(replicas: usize) -> usize {
     replicas - majority(replicas) + 1
 }
 
-/// How many vouchers an empty replica must find for each entry that it copies, or 0 if the entry's source is enough.
-pub fn vouchers_to_copy(replicas: usize) -> usize {
-    let needed = vouchers_needed(replicas);
-    if needed > 1 { needed } else { 0 }
-}
-
 /// What one source has sent of a partition during recovery.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SourceCopy {
@@ -45,19 +39,18 @@ impl SourceCopy {
 /// or has evicted nothing from the partition that is at least as new.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Vouchers {
-    needed: usize,
     copies: Vec<SourceCopy>,
     /// What the copies have sent, but this node could not store.
     refused: BTreeMap<Token, Version>,
 }
 
 impl Vouchers {
-    /// Requires `needed` of these copies to vouch for an entry, or all if they are fewer: no others are left.
-    pub fn new(needed: usize, mut copies: Vec<SourceCopy>) -> Self {
+    /// Collects the copies that the sources have sent.
+    pub fn new(mut copies: Vec<SourceCopy>) -> Self {
         for copy in &mut copies {
             copy.tokens.sort_unstable();
         }
-        Self { needed: needed.min(copies.len()), copies, refused: BTreeMap::new() }
+        Self { copies, refused: BTreeMap::new() }
     }
 
     /// Adds the entries that this node could not store. Another source may have sent it an older version that fits.
@@ -72,12 +65,12 @@ impl Vouchers {
         evicted.chain(refused).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether enough copies vouch for `version`, the newest that this node has stored for this token.
-    pub fn proves(&self, token: Token, version: Version) -> bool {
+    /// Whether `needed` copies vouch for `version`, the newest that this node has stored for this token.
+    pub fn proves(&self, token: Token, version: Version, needed: usize) -> bool {
         if self.refused.get(&token).is_some_and(|refused| *refused > version) {
             return false;
         }
-        self.copies.iter().filter(|copy| copy.vouches_for(token, version)).count() >= self.needed
+        self.copies.iter().filter(|copy| copy.vouches_for(token, version)).count() >= needed
     }
 }
 
@@ -97,11 +90,11 @@ mod tests {
             eviction_mark: EvictionMark::of(at(mark)),
             tokens: tokens.iter().copied().map(Token).collect(),
         };
-        let vouchers = Vouchers::new(2, vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
-        assert_eq!([1, 2, 3].map(|token| vouchers.proves(Token(token), at(5))), [true, true, false]);
-        assert_eq!([7, 8].map(|stamp| vouchers.proves(Token(3), at(stamp))), [false, true]);
-        assert!(!vouchers.proves(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
+        let vouchers = Vouchers::new(vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
+        assert_eq!([1, 2, 3].map(|token| vouchers.proves(Token(token), at(5), 2)), [true, true, false]);
+        assert_eq!([7, 8].map(|stamp| vouchers.proves(Token(3), at(stamp), 2)), [false, true]);
+        assert!(!vouchers.proves(Token(3), Version { ballot: Ballot(1), ..at(20) }, 2), "a late stamp of an old term");
         assert_eq!(vouchers.eviction_mark().stamp, Stamp(9));
-        assert!(Vouchers::new(2, vec![copy(9, &[3])]).proves(Token(3), at(5)), "the last copy is the truth");
+        assert!(!Vouchers::new(vec![copy(9, &[3])]).proves(Token(3), at(5), 2), "the last copy proves nothing");
     }
 }

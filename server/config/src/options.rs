@@ -236,7 +236,7 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         "Sloppy quorum: count hints as copies if too few replicas are available for a set or delete",
         |c, t| put(&mut c.engine.sloppy, boolean(t))),
     option("refound-after", None, Value("TIME"), "30s",
-        "How long to wait for a failed replica before the remaining copies are treated as complete",
+        "How long a recovering node waits for a failed replica. Keys without enough copies then miss, and take writes",
         |c, t| put(&mut c.engine.refound_after, duration(t))),
     option("remove-after", None, Value("TIME"), "15m",
         "Remove a member from the ring after it has been down for this long; 0s disables automatic removal",

@@ -34,7 +34,7 @@ use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 21] = [
+const SCENARIOS: [(&str, bool); 22] = [
     ("calm", false),
     ("weak", false),
     ("control", false),
@@ -53,6 +53,7 @@ const SCENARIOS: [(&str, bool); 21] = [
     ("overload", false),
     ("minority", true),
     ("partitions", true),
+    ("removal", true),
     ("relay", false),
     ("upgrade", false),
     ("witnesses", false),
@@ -171,6 +172,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
         ("outages", _) => outages::outages(options),
+        ("removal", Some(namespaces)) => outages::removal(options, namespaces),
         ("overload", _) => overload::overload(options),
         ("upgrade", _) => upgrade::upgrade(options),
         ("witnesses", _) => saved_witnesses::upgrade_and_roll_back(options),

@@ -41,13 +41,13 @@ pub fn relay_address(node: usize) -> Ipv4Addr {
 }
 
 /// Prepares a node for each program, with these options. None is started.
-pub(super) fn prepare(
-    programs: [&str; NODES],
+pub(super) fn prepare<const SIZE: usize>(
+    programs: [&str; SIZE],
     networking: Networking<'_>,
     options: &[&str],
     logs: &Path,
 ) -> Result<Cluster, String> {
-    let nodes = (0..NODES).map(|number| node(programs[number], number, networking, options));
+    let nodes = (0..SIZE).map(|number| node(programs[number], number, networking, options));
     Ok(Cluster::in_folder(nodes, logs)?)
 }
 

@@ -12,6 +12,9 @@ use memring_launcher::KILL_WITH_PARENT;
 
 use super::cluster::NODES;
 
+/// The most nodes of a scenario with namespaces.
+pub(super) const HOSTS: usize = 5;
+
 /// The directory of named network namespaces.
 const NETNS_DIR: &str = "/run/netns";
 
@@ -87,7 +90,7 @@ impl NetNamespaces {
     /// Removes all rules. Returns the number of packets dropped since the last call.
     pub fn heal(&self) -> Result<u64, String> {
         let mut dropped = 0;
-        for node in 0..NODES {
+        for node in 0..HOSTS {
             let rules = self.nft(node, "list ruleset\n")?;
             self.nft(node, "flush ruleset\n")?;
             let counts =
@@ -140,7 +143,7 @@ impl NetNamespaces {
         for link in ["lo", "bridge"] {
             ip(&["-n", &hub, "link", "set", link, "up"])?;
         }
-        for node in 0..NODES {
+        for node in 0..HOSTS {
             let (namespace, plug) = (self.name(node), format!("plug{node}"));
             ip(&["netns", "add", &namespace])?;
             ip(&["-n", &hub, "link", "add", &plug, "type", "veth", "peer", "name", "cable", "netns", &namespace])?;
@@ -154,7 +157,7 @@ impl NetNamespaces {
     }
 
     fn remove(&self) {
-        let names = (0..NODES).map(|node| self.name(node)).chain([self.hub()]);
+        let names = (0..HOSTS).map(|node| self.name(node)).chain([self.hub()]);
         for name in names.filter(|name| Path::new(NETNS_DIR).join(name).exists()) {
             if let Err(why) = ip(&["netns", "delete", &name]) {
                 eprintln!("faults: {why}");
@@ -168,7 +171,7 @@ fn remove_stale() {
     let Ok(names) = std::fs::read_dir(NETNS_DIR) else { return };
     for name in names.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
         let parts: Vec<&str> = name.split('-').collect();
-        let ["memring", process, "hub" | "n1" | "n2" | "n3"] = parts[..] else { continue };
+        let ["memring", process, "hub" | "n1" | "n2" | "n3" | "n4" | "n5"] = parts[..] else { continue };
         if process.parse::<u32>().is_ok() && !Path::new("/proc").join(process).exists() {
             // Another run may be removing it at the same time.
             let _ = ip(&["netns", "delete", &name]);

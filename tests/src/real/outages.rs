@@ -1,7 +1,8 @@
-//! The scenario `outages`: two of three nodes are away for longer than `--refound-after`, and return in either order.
+//! The scenarios in which most replicas of a key are away for longer than every timer.
 //!
-//! A loss excuses only the writes that the survivor has not kept. The transcript has those as in doubt, so Porcupine
-//! checks all others as strictly as in a healthy cluster.
+//! In `outages`, two of three nodes are away, and return in either order. In `removal`, two of five are cut off until the
+//! others have removed them. A lost copy counts as an evicted one, so Porcupine then allows misses. It checks every
+//! acknowledged write.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,8 +13,9 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::NODES;
+use super::cluster::{Networking, prepare};
 use super::context::{ClientContext, UnmetReply};
+use super::namespaces::{HOSTS, NetNamespaces};
 use super::porcupine;
 use super::scenarios::FaultOptions;
 use super::transcript::{Exchange, RecordingClient, add_final_reads, check_none_failed};
@@ -41,6 +43,9 @@ const PIPELINE: usize = 100;
 /// How long a client waits after a request, and after one that has failed.
 const PAUSE: Duration = Duration::from_millis(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(20);
+
+/// The keys of `removal`. They are few, so that both sides use each of them all the time.
+const CONTENDED_KEYS: u64 = 300;
 
 const SURVIVOR: usize = 0;
 
@@ -76,16 +81,46 @@ pub fn outages(options: &FaultOptions) -> Result<(), String> {
         let mut transcript = outage.begin(&mut cluster)?;
         pause(OUTAGE);
 
+        let memory = if outage.loses_majority() { Memory::Full } else { options.memory };
         let ctx = options.context(&cluster, UnmetReply::Error);
-        transcript.extend(with_clients(&ctx, || outage.end(&mut cluster, options.memory))?);
+        transcript.extend(with_clients(&ctx, KEYS, || outage.end(&mut cluster, memory))?);
 
         add_final_reads(&mut transcript, &cluster.clients())?;
-        porcupine::check(&name, &transcript, options.memory, &cluster.folder)?;
+        porcupine::check(&name, &transcript, memory, &cluster.folder)?;
     }
     Ok(())
 }
 
+/// Runs the scenario `removal`.
+pub fn removal(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
+    let arguments = ["--unmet", "error", "--refound-after", REFOUND_AFTER, "--remove-after", REFOUND_AFTER];
+    let programs = [options.binary.as_str(); HOSTS];
+    let mut cluster = prepare(programs, Networking::Namespaces(namespaces), &arguments, &options.logs.join("removal"))?;
+    options.start(&mut cluster)?;
+
+    let mut transcript = set_all(&cluster.clients(), SURVIVOR, 0..CONTENDED_KEYS, 1)?;
+    let ctx = options.context(&cluster, UnmetReply::Error);
+
+    transcript.extend(with_clients(&ctx, CONTENDED_KEYS, || {
+        for (one, other) in [0, 1, 2].into_iter().flat_map(|one| [(one, 3), (one, 4)]) {
+            namespaces.cut(one, other)?;
+        }
+        wait_for(RECOVERS_WITHIN, || Ok(cluster.nodes[SURVIVOR].check_healthy(3)?))?;
+        pause(OUTAGE);
+
+        namespaces.heal()?;
+        wait_for(RECOVERS_WITHIN, || Ok(cluster.nodes.iter().try_for_each(|node| node.check_healthy(HOSTS))?))
+    })?);
+
+    add_final_reads(&mut transcript, &cluster.clients())?;
+    porcupine::check("removal", &transcript, Memory::Full, &cluster.folder)
+}
+
 impl Outage {
+    fn loses_majority(&self) -> bool {
+        self.faults.iter().all(|(_, fault)| *fault == Fault::Crash)
+    }
+
     /// Stores the keys, overwrites every other one without the lagging node, and takes the majority away.
     fn begin(&self, cluster: &mut Cluster) -> Result<Vec<Exchange>, String> {
         let nodes = cluster.clients();
@@ -98,11 +133,7 @@ impl Outage {
             cluster.nodes[lagging].signal("STOP")?;
             pause(RETURN_GAP);
 
-            let mut overwrites = set_all(&nodes, 2, (0..KEYS).step_by(2), 2)?;
-            if lagging == SURVIVOR {
-                overwrites.iter_mut().for_each(|exchange| exchange.reply = None);
-            }
-            transcript.extend(overwrites);
+            transcript.extend(set_all(&nodes, 2, (0..KEYS).step_by(2), 2)?);
         }
 
         for (node, fault) in self.faults {
@@ -131,7 +162,7 @@ impl Outage {
     }
 }
 
-/// Waits for `/startupz?strict`, which must not pass before the node has fetched the survivor's items.
+/// Waits for `/startupz?strict`, which must not pass before the node has fetched the items that are left.
 fn await_startup(node: &Node, memory: Memory) -> Result<(), String> {
     wait_for(RECOVERS_WITHIN, || Ok(node.get_ok("/startupz?strict").map(drop)?))?;
 
@@ -158,9 +189,14 @@ fn set_all(
 }
 
 /// Runs one client for each node while `faults` runs, and returns their transcripts.
-fn with_clients(ctx: &ClientContext, faults: impl FnOnce() -> Result<(), String>) -> Result<Vec<Exchange>, String> {
+fn with_clients(
+    ctx: &ClientContext,
+    keys: u64,
+    faults: impl FnOnce() -> Result<(), String>,
+) -> Result<Vec<Exchange>, String> {
     std::thread::scope(|scope| {
-        let clients: Vec<_> = (0..NODES).map(|node| scope.spawn(move || run_client(ctx, node))).collect();
+        let clients: Vec<_> =
+            (0..ctx.clients.len()).map(|node| scope.spawn(move || run_client(ctx, keys, node))).collect();
         let outcome = faults();
         ctx.stop();
 
@@ -170,13 +206,14 @@ fn with_clients(ctx: &ClientContext, faults: impl FnOnce() -> Result<(), String>
 }
 
 /// Sends the commands whose replies tell whether an item exists.
-fn run_client(ctx: &ClientContext, node: usize) -> Vec<Exchange> {
+fn run_client(ctx: &ClientContext, keys: u64, node: usize) -> Vec<Exchange> {
     let mut random = StdRng::seed_from_u64(ctx.seed ^ node as u64);
     let mut client = RecordingClient::new(&ctx.clients);
 
-    while !ctx.is_done() {
-        let key = key_name(random.random_range(0..KEYS));
-        let actions = [KeyAction::Read, KeyAction::Read, KeyAction::Delete, KeyAction::Add(3 + node as u64)];
+    // Each value is written once, so that an old one cannot pass for a new one.
+    for value in (10 + node as u64..).step_by(HOSTS).take_while(|_| !ctx.is_done()) {
+        let key = key_name(random.random_range(0..keys));
+        let actions = [KeyAction::Read, KeyAction::Read, KeyAction::Delete, KeyAction::Add(value)];
         let request = meta(&key, *actions.choose(&mut random).expect("it is not empty"));
 
         let is_answered = client.request(node, &key, request).is_ok_and(|exchange| !exchange.is_in_doubt());

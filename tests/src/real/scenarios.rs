@@ -175,7 +175,7 @@ pub(super) fn verify(
     }
     let (resident, hints) = (monitor.resident_bytes / MIB, monitor.hint_bytes);
     println!(
-        "{name}: at most {resident} MiB resident and {hints} bytes of hints a node, {} evictions, {} partitions founded anew",
+        "{name}: at most {resident} MiB resident and {hints} bytes of hints a node, {} evictions, {} partitions with too few copies",
         monitor.evictions,
         monitor.refounded()
     );
@@ -197,7 +197,7 @@ pub(super) fn verify(
         broken.push(format!("{} evictions do not fit a run with {:?} memory", monitor.evictions, ctx.memory));
     }
     if monitor.refounded() > 0 {
-        broken.push("partitions were founded anew, though no two nodes were down at once".to_owned());
+        broken.push("partitions had too few copies, though no two nodes were down at once".to_owned());
     }
     if broken.is_empty() {
         println!("{name}: ok");

@@ -148,7 +148,7 @@ groups:
           severity: critical
         annotations:
           summary: "memring node {{ $labels.instance }} may have lost data"
-          description: "Too many replicas failed at once. The node declared the remaining data complete, so acknowledged writes may be lost."
+          description: "Too many replicas failed at once. The items of those partitions miss until clients write them again, or more copies return."
           runbook_url: docs/runbooks.md#memringpartitionsrefounded
       - alert: MemringTombstonesDropped
         expr: increase(memring_tombstones_dropped_total[10m]) > 0

@@ -1,18 +1,70 @@
-//! The progress of fetching one partition from its sources, and the rules by which its copy becomes complete.
+//! The progress of fetching one partition from its sources, and when that ends.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use litemap::LiteMap;
 use memring_protocol::key::Token;
 use memring_protocol::version::{Ballot, Slot, Version};
 use smallvec::SmallVec;
 
-use super::last_entries::LastEntries;
+use super::state::{CopyState, Proof, SourceCounts};
 use super::stream::FetchStream;
+use crate::lease::Fence;
 use crate::now::Mono;
 use crate::quorum::Slots;
 use crate::saved_copies::{AcknowledgedBy, SavedCopyQuorum};
-use crate::voucher::{SourceCopy, Vouchers};
+use crate::voucher::{SourceCopy, Vouchers, vouchers_needed};
+
+/// What a partition is recovered for, and from whom.
+#[derive(Clone, Debug, Default)]
+pub struct RecoveryPlan {
+    /// The state of this node's copy.
+    pub state: CopyState,
+    /// The current replicas. All but this node are the sources.
+    pub replicas: Slots,
+    /// This node.
+    pub me: Option<Slot>,
+    /// Whether the current move changes the replicas.
+    pub is_moving: bool,
+    /// Whether any source may have the only value of a cold item.
+    pub has_spares: bool,
+}
+
+/// What recovery must know of the rest of the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Conditions {
+    /// The status of each member. One that is missing has left the ring, and counts as down until the next plan.
+    pub statuses: LiteMap<Slot, SourceStatus>,
+    /// The fewest replicas that may have acknowledged a write.
+    pub acknowledged_by: AcknowledgedBy,
+    /// The fence of the current move.
+    pub fence: Fence,
+    /// Whether this node's clock has passed every ballot and stamp that its lost copies may have held.
+    pub has_outlived_copies: bool,
+}
+
+/// The state of a source, as this node sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SourceStatus {
+    /// It can be fetched from.
+    Reachable,
+    /// It is unreachable now, but is expected back.
+    Down,
+    /// It has been down for so long that nobody waits for it.
+    Lost,
+}
+
+/// What becomes of a copy that is being recovered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    /// Its recovery goes on.
+    Pending,
+    /// It is saved, and too few sources will confirm it. It must be emptied.
+    Unconfirmed,
+    /// It is complete once it has only the entries with this proof.
+    Fetched(Proof),
+}
 
 /// How much of a partition a source has sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +72,7 @@ pub(super) enum Transfer {
     /// Nothing yet, or a part. The next fetch continues at this cursor, a position in the source's copy.
     Upto(u64),
     Finished,
-    /// Nothing, because the source's own copy is incomplete or [rebuilt](RecoverySource::is_rebuilt).
+    /// Nothing, because the source's own copy is incomplete.
     Unavailable,
 }
 
@@ -36,10 +88,40 @@ pub(super) struct RecoverySource {
     /// What it has evicted and, if it has evicted anything, the tokens of the keys that it holds.
     pub(super) copy: SourceCopy,
     pub(super) promised: Ballot,
-    /// Whether its copy was rebuilt or re-founded after this node's isolated copy had stopped counting.
-    pub(super) is_rebuilt: bool,
-    /// Whether it has consented to a re-founding without the sources that are lost now.
-    pub(super) has_consented: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PartitionRecovery {
+    pub(super) plan: RecoveryPlan,
+    /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
+    pub(super) attempt: u64,
+    /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
+    pub(super) watched: Option<Arc<()>>,
+    /// The fetched entries that this node could not store. Their tokens are among those collected from the sources, so
+    /// the limit of those bounds what each attempt adds.
+    pub(super) refused_entries: BTreeMap<Token, Version>,
+    /// The stream with a fetch in flight.
+    pub(super) claimed_by: Option<FetchStream>,
+    /// The token below which the entries have been checked against the present vouchers, if any have.
+    pub(super) checked_until: Option<Token>,
+    pub(super) sources: SmallVec<[RecoverySource; 2]>,
+}
+
+/// Shows any thread whether an attempt to recover a partition goes on.
+#[derive(Clone, Debug)]
+pub struct AttemptWatch(Weak<()>);
+
+impl Conditions {
+    fn status(&self, source: &RecoverySource) -> SourceStatus {
+        self.statuses.get(&source.slot).copied().unwrap_or(SourceStatus::Down)
+    }
+}
+
+impl RecoveryPlan {
+    /// Whether this node becomes a replica only when the current move ends.
+    fn is_incoming(&self) -> bool {
+        self.me.is_none_or(|me| !self.replicas.contains(&me))
+    }
 }
 
 impl RecoverySource {
@@ -51,8 +133,6 @@ impl RecoverySource {
             request_at: Mono(0),
             copy: SourceCopy::default(),
             promised: Ballot::NONE,
-            is_rebuilt: false,
-            has_consented: false,
         }
     }
 
@@ -64,42 +144,6 @@ impl RecoverySource {
             Transfer::Finished => None,
         }
     }
-}
-
-/// How the recovery of a partition has ended.
-pub(super) struct Completion {
-    pub(super) finished_sources: usize,
-    pub(super) is_refounded: bool,
-    pub(super) excludes_lost: bool,
-    pub(super) vouchers_needed: usize,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct PartitionRecovery {
-    /// How many sources must finish: so many that one of them is in every majority that has acknowledged a write.
-    pub(super) sources_needed: usize,
-    /// How many sources must vouch for each entry.
-    pub(super) vouchers_needed: usize,
-    /// This node becomes a replica only when the current ring change ends, so it can wait for sources that recover too.
-    pub(super) is_incoming: bool,
-    /// Whether no source that can be reached is left out.
-    pub(super) needs_all_reachable: bool,
-    /// Set if this node restored its copy from a graceful shutdown: the replicas that can send the writes it has
-    /// missed.
-    pub(super) saved_quorum: Option<SavedCopyQuorum>,
-    /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
-    pub(super) attempt: u64,
-    /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
-    pub(super) watched: Option<Arc<()>>,
-    /// The fetched entries that this node could not store. Their tokens are among those collected from the sources, so
-    /// the limit of those bounds what each attempt adds.
-    pub(super) refused_entries: BTreeMap<Token, Version>,
-    pub(super) last_entries: LastEntries,
-    /// The stream with a fetch in flight.
-    pub(super) claimed_by: Option<FetchStream>,
-    /// The token below which the entries have been checked against the present vouchers, if any have.
-    pub(super) checked_until: Option<Token>,
-    pub(super) sources: SmallVec<[RecoverySource; 2]>,
 }
 
 impl PartitionRecovery {
@@ -119,106 +163,81 @@ impl PartitionRecovery {
         AttemptWatch(Arc::downgrade(self.watched.get_or_insert_default()))
     }
 
-    /// Starts again with an empty copy.
-    pub(super) fn restart(&mut self, attempt: u64, sources_needed: usize, vouchers_needed: usize) {
-        debug_assert!(attempt > self.attempt, "replies to earlier fetches must not count for the emptied copy");
+    /// Whether each source is a voucher of all entries, so that their tokens need not be collected. It is if every write
+    /// has reached every replica, and this copy has only entries of the sources and later ones.
+    pub(super) fn is_one_source_proof(&self) -> bool {
+        matches!(self.plan.state, CopyState::New | CopyState::Rebuilding)
+            && vouchers_needed(self.plan.replicas.len()) == 1
+    }
 
-        self.sources_needed = sources_needed;
-        self.saved_quorum = None;
-        self.last_entries = LastEntries::default();
-        self.checked_until = None;
-        self.vouchers_needed = vouchers_needed;
-        self.attempt = attempt;
-        self.watched = None;
-        for source in &mut self.sources {
-            *source = RecoverySource::new(source.slot);
+    pub(super) fn verdict(&self, conditions: &Conditions) -> Verdict {
+        if let CopyState::Saved(quorum) = &self.plan.state {
+            return self.verdict_on_saved_copy(quorum, conditions);
+        }
+        if !self.is_fetch_over(conditions) {
+            return Verdict::Pending;
+        }
+
+        // Nothing outdated can come back to a partition that has no other replica.
+        if self.sources.is_empty() && !self.plan.is_moving {
+            return Verdict::Fetched(Proof { vouchers: 0, gives_up: false });
+        }
+
+        let proof = self.plan.state.proof(self.plan.replicas.len(), self.source_counts());
+        match proof.gives_up {
+            true if !self.may_give_up(conditions) => Verdict::Pending,
+            false if self.is_one_source_proof() => Verdict::Fetched(Proof { vouchers: 0, ..proof }),
+            _ => Verdict::Fetched(proof),
         }
     }
 
-    /// Whether this copy must be emptied, because too few sources have confirmed it and no other is expected to. An
-    /// isolated copy is kept even then, unless a source has continued without it.
-    pub(super) fn must_be_emptied(
-        &self,
-        acknowledged_by: AcknowledgedBy,
-        status_of: &impl Fn(Slot) -> SourceStatus,
-    ) -> bool {
-        if self.last_entries.must_be_dropped() {
-            return true;
-        }
+    /// A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
+    fn verdict_on_saved_copy(&self, quorum: &SavedCopyQuorum, conditions: &Conditions) -> Verdict {
+        let needed = quorum.needed(conditions.acknowledged_by);
 
-        let Some(quorum) = &self.saved_quorum else {
-            return self.sources.iter().any(|source| source.is_rebuilt) && self.must_refound(status_of);
-        };
-
-        self.finished_sources().count() < quorum.needed(acknowledged_by)
-            && !self.awaits(SourceStatus::Reachable, status_of)
-            && !self.awaits(SourceStatus::Down, status_of)
-    }
-
-    /// Returns `None` while the copy is incomplete.
-    pub(super) fn completion(
-        &self,
-        acknowledged_by: AcknowledgedBy,
-        status_of: &impl Fn(Slot) -> SourceStatus,
-    ) -> Option<Completion> {
-        match &self.saved_quorum {
-            Some(quorum) => self.completion_of_saved_copy(quorum.needed(acknowledged_by), status_of),
-            None => self.completion_of_unsaved_copy(acknowledged_by, status_of),
+        if self.awaits(SourceStatus::Reachable, conditions) {
+            Verdict::Pending
+        } else if self.finished_sources().count() >= needed {
+            Verdict::Fetched(Proof { vouchers: needed, gives_up: false })
+        } else if self.awaits(SourceStatus::Down, conditions) {
+            Verdict::Pending
+        } else {
+            Verdict::Unconfirmed
         }
     }
 
-    fn completion_of_saved_copy(&self, needed: usize, status_of: &impl Fn(Slot) -> SourceStatus) -> Option<Completion> {
-        let finished_sources = self.finished_sources().count();
-        if finished_sources < needed || self.awaits(SourceStatus::Reachable, status_of) {
-            return None;
-        }
-
-        Some(Completion {
-            finished_sources,
-            // A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
-            // `needed` already leaves that copy out, so it is both the number of sources and of other vouchers.
-            vouchers_needed: needed,
-            is_refounded: false,
-            excludes_lost: false,
-        })
+    /// Whether an eviction mark that is made now covers all that the missing sources can have acknowledged.
+    fn may_give_up(&self, conditions: &Conditions) -> bool {
+        conditions.has_outlived_copies && (!self.plan.is_moving || conditions.fence.covers(&self.plan.replicas))
     }
 
-    fn completion_of_unsaved_copy(
-        &self,
-        acknowledged_by: AcknowledgedBy,
-        status_of: &impl Fn(Slot) -> SourceStatus,
-    ) -> Option<Completion> {
-        let is_over = self.is_fetch_over(status_of) && !self.must_be_emptied(acknowledged_by, status_of);
-        if !is_over || !self.missing_consents(status_of).is_empty() {
-            return None;
-        }
+    /// Whether enough sources have finished, or none can send any more. Waiting longer would then keep the partition
+    /// unavailable for ever.
+    fn is_fetch_over(&self, conditions: &Conditions) -> bool {
+        // No source waits for these copies, so they can wait for a source that is recovering itself.
+        let outwaits_recoveries = self.plan.is_incoming() || self.plan.state == CopyState::Merging;
+        let are_sources_exhausted = self.sources.iter().all(|source| {
+            let has_answered = match source.transfer {
+                Transfer::Finished => true,
+                Transfer::Unavailable => !outwaits_recoveries,
+                Transfer::Upto(_) => false,
+            };
+            has_answered || conditions.status(source) == SourceStatus::Lost
+        });
 
-        let finished_sources = self.finished_sources().count();
-        let is_refounded = finished_sources < self.sources_needed;
-        debug_assert!(
-            !is_refounded || !self.awaits(SourceStatus::Reachable, status_of),
-            "a partition is re-founded only when no reachable source has more"
-        );
-        let excludes_lost = is_refounded && self.awaits(SourceStatus::Lost, status_of);
-        Some(Completion { finished_sources, is_refounded, excludes_lost, vouchers_needed: self.vouchers_needed })
+        // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed. Any
+        // source may also have a write at level one that a copy has missed.
+        let needs_all = self.token_count() > 0 || self.plan.has_spares || self.plan.state == CopyState::CatchingUp;
+        let awaits_source = needs_all && self.awaits(SourceStatus::Reachable, conditions);
+        let needed = self.plan.state.sources_needed(self.plan.replicas.len()).max(1);
+
+        (self.finished_sources().count() >= needed && !awaits_source) || are_sources_exhausted
     }
 
-    /// The sources that have yet to consent to a re-founding without lost replicas. Their copies will count together
-    /// with this one, so they must know that those of the lost replicas no longer do.
-    pub(super) fn missing_consents(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> Slots {
-        if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {
-            return Slots::new();
-        }
-
-        let undecided = self.finished_sources().filter(|source| !source.has_consented);
-        undecided.map(|source| source.slot).filter(|slot| status_of(*slot) != SourceStatus::Lost).collect()
-    }
-
-    /// Whether too few sources have finished, and no other will. A saved copy is emptied instead.
-    fn must_refound(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        self.saved_quorum.is_none()
-            && self.finished_sources().count() < self.sources_needed
-            && self.is_fetch_over(status_of)
+    pub(super) fn source_counts(&self) -> SourceCounts {
+        let finished = self.finished_sources().count();
+        let empty = self.sources.iter().filter(|source| source.transfer == Transfer::Unavailable).count();
+        SourceCounts { finished, empty, missing: self.sources.len() - finished - empty }
     }
 
     /// The highest ballot that all finished sources have promised. A higher one may belong to a failed takeover.
@@ -226,49 +245,27 @@ impl PartitionRecovery {
         self.finished_sources().map(|source| source.promised).min().unwrap_or(Ballot::NONE)
     }
 
-    pub(super) fn vouchers(&self, needed: usize) -> Vouchers {
+    pub(super) fn vouchers(&self) -> Vouchers {
         let copies = self.finished_sources().map(|source| source.copy.clone()).collect();
-        Vouchers::new(needed, copies).with_refused(self.refused_entries.clone())
+        Vouchers::new(copies).with_refused(self.refused_entries.clone())
     }
 
     /// Whether a source with this status has more to send.
-    fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+    fn awaits(&self, status: SourceStatus, conditions: &Conditions) -> bool {
         self.sources
             .iter()
-            .any(|source| matches!(source.transfer, Transfer::Upto(_)) && status_of(source.slot) == status)
+            .any(|source| matches!(source.transfer, Transfer::Upto(_)) && conditions.status(source) == status)
     }
 
-    /// The sources that have sent the whole partition. For a restored copy, only those in `saved_quorum`.
+    /// The sources that have sent the whole partition. For a saved copy, only those of its quorum.
     fn finished_sources(&self) -> impl Iterator<Item = &RecoverySource> {
-        let is_eligible = |slot| self.saved_quorum.as_ref().is_none_or(|quorum| quorum.replicas.contains(&slot));
+        let is_eligible = |slot| match &self.plan.state {
+            CopyState::Saved(quorum) => quorum.replicas.contains(&slot),
+            _ => true,
+        };
         self.sources.iter().filter(move |source| source.transfer == Transfer::Finished && is_eligible(source.slot))
     }
-
-    /// Whether to stop fetching a copy that is not a saved one: enough sources have finished, or none can send any more. In
-    /// the second case writes may be lost, but waiting would keep the partition unavailable for ever.
-    fn is_fetch_over(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        debug_assert!(self.saved_quorum.is_none(), "a saved copy is covered or emptied, and never re-founded");
-
-        let are_sources_exhausted = self.sources.iter().all(|source| {
-            let has_answered = match source.transfer {
-                Transfer::Finished => true,
-                Transfer::Unavailable => !self.is_incoming || source.is_rebuilt,
-                Transfer::Upto(_) => false,
-            };
-            has_answered || status_of(source.slot) == SourceStatus::Lost
-        });
-
-        // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed.
-        let needs_all = self.token_count() > 0 || self.needs_all_reachable;
-        let awaits_source = needs_all && self.awaits(SourceStatus::Reachable, status_of);
-        let has_enough_sources = self.finished_sources().count() >= self.sources_needed;
-        (has_enough_sources && !awaits_source) || are_sources_exhausted
-    }
 }
-
-/// Shows any thread whether an attempt to recover a partition goes on.
-#[derive(Clone, Debug)]
-pub struct AttemptWatch(Weak<()>);
 
 impl AttemptWatch {
     /// False once the copy is complete, has started again, or is no longer needed.
@@ -281,15 +278,4 @@ impl PartialEq for AttemptWatch {
     fn eq(&self, other: &Self) -> bool {
         self.0.ptr_eq(&other.0)
     }
-}
-
-/// The state of a source, as this node sees it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SourceStatus {
-    /// It can be fetched from.
-    Reachable,
-    /// It is unreachable now, but is expected back.
-    Down,
-    /// It has been down for so long that nobody waits for it.
-    Lost,
 }

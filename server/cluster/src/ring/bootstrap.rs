@@ -154,6 +154,7 @@ impl RingConsensus {
     /// Leaves the ring without a vote, to join another one. This node forgets its votes, so it counts as restarted.
     pub fn forget_ring(&mut self, now: Mono) {
         self.ring = None;
+        self.cofounded = None;
         self.search = Some(RingSearch::new(now, now));
         self.generation = self.generation.saturating_add(1);
         self.foreign_peers.clear();
@@ -282,6 +283,8 @@ impl RingConsensus {
 
         search.abandon_founding();
         search.consent = Some(GivenConsent { founder: from.clone(), until: now.after(CONSENT_TIME) });
+        self.cofounded = Some(ring);
+
         let share = self.own.share.clone();
         out.push(send(from, RingMessage::FoundConsent { ring, generation: self.generation, share }));
     }
@@ -358,6 +361,7 @@ impl RingConsensus {
 
         let generation = |member: &RingMember| Some((member.slot, consenters.get(&member.name)?.generation));
         let generations: Generations = config.members.iter().filter_map(generation).collect();
+        self.cofounded = Some(ring_id);
         self.adopt(now, config.clone(), out);
         self.vote_as_founder(&generations);
         self.announce(now, RingMessage::Founded { config, generations }, out);

@@ -155,6 +155,8 @@ pub struct RingConsensus {
     /// Whether it must not found a ring, nor consent to one.
     founding_held: bool,
     founders: Founders,
+    /// The ring that this process has founded, or has last consented to.
+    cofounded: Option<RingId>,
     visible: LiteMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
     ring: Option<RingState>,
@@ -189,6 +191,7 @@ impl RingConsensus {
             rng: StdRng::seed_from_u64(seed),
             founding_held: false,
             founders: Founders::All,
+            cofounded: None,
             visible: LiteMap::new(),
             ring: None,
             search: None,
@@ -234,6 +237,11 @@ impl RingConsensus {
     /// The newest decided config, whether or not this node is in it.
     pub fn config(&self) -> Option<&Arc<RingConfig>> {
         self.ring.as_ref().map(|ring| &ring.config)
+    }
+
+    /// Whether this process was present when a ring was founded, so that no earlier one with its name has served in it.
+    pub fn has_cofounded(&self, ring: RingId) -> bool {
+        self.cofounded == Some(ring)
     }
 
     /// Sets all nodes that gossip knows, except this one. Call it after each change.
@@ -321,6 +329,15 @@ impl RingConsensus {
         if ring.config.epoch == epoch && ring.config.member_named(&self.own.name).is_some() {
             ring.synced.insert(self.own.name.clone());
             self.notify_collectors(out);
+            self.schedule_proposal(now, out);
+        }
+    }
+
+    /// Records that the move of this epoch is [fenced](crate::lease) for all partitions. It may then end without the members
+    /// that are absent.
+    pub fn on_fenced(&mut self, now: Mono, epoch: Epoch, out: &mut Vec<RingEffect>) {
+        if let Some(ring) = self.ring.as_mut().filter(|ring| ring.config.epoch == epoch) {
+            ring.is_fenced = true;
             self.schedule_proposal(now, out);
         }
     }

@@ -133,12 +133,16 @@ impl RingConsensus {
     }
 
     /// Whether all members that stay are synced, or need not be waited for.
+    ///
+    /// A new replica is synced only once the move is fenced for its partitions. Nobody has checked that for a member that
+    /// is skipped.
     fn is_move_done(&self, now: Mono, ring: &RingState, mover: &RingMember) -> bool {
         // A member that shut down gracefully catches up when it returns, so it is skipped unless a live mover is about
         // to drop data.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
-            !move_needs(mover, name)
+            ring.is_fenced
+                && !move_needs(mover, name)
                 && (ring.is_absent_for(now, name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
 

@@ -63,6 +63,8 @@ pub(super) struct RingState {
     pub(super) removals: BTreeSet<NodeName>,
     /// Members that have reported that they have copied all the data that they hold after the current move.
     pub(super) synced: BTreeSet<NodeName>,
+    /// Whether the current move is fenced for all partitions.
+    pub(super) is_fenced: bool,
     /// Members that gossip does not have as alive, and since when.
     pub(super) absent: LiteMap<NodeName, Mono>,
     /// When each absent member was last seen to belong to an awaited zone. Its nodes never return in the same instant,
@@ -99,6 +101,7 @@ impl RingState {
             joins: LiteMap::new(),
             removals: BTreeSet::new(),
             synced: BTreeSet::new(),
+            is_fenced: false,
             absent: LiteMap::new(),
             awaited_at: LiteMap::new(),
             loading: LoadingNodes::default(),
@@ -107,7 +110,7 @@ impl RingState {
         }
     }
 
-    /// Takes over the open requests and what is known about the members. Votes and `synced` apply to one epoch only.
+    /// Takes over the open requests and what is known about the members. The rest applies to one epoch only.
     fn inherit(&mut self, old: Self, me: &NodeName) {
         let is_removed = |slot: &Slot| self.config.member(*slot).is_none();
         self.freed_slots = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();

@@ -51,10 +51,6 @@ pub(super) enum CallKind {
     Links(Slot),
     /// A fetch for recovery.
     Fetch(FetchStream, PendingFetch),
-    /// A request for a source's consent to the re-founding of these partitions.
-    Refound(Slot, Vec<Partition>),
-    /// A query for the timeouts of one process of a member.
-    Timeouts { member: NodeName, generation: u64 },
     /// A query for how a founder of the ring last stopped.
     LastStop(NodeName),
     /// An anti-entropy query.

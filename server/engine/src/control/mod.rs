@@ -18,15 +18,11 @@ mod background;
 mod calls;
 mod clocks;
 mod copies;
-mod copy_history;
-mod copy_log;
 mod departure;
 mod estimate;
-mod fetch_requests;
-mod fetcher;
+mod fence;
 mod handover;
 mod hint_disk;
-mod inquiry;
 mod keepers;
 mod leader_transfer;
 mod links;
@@ -43,7 +39,6 @@ mod requests;
 mod restart;
 mod ring;
 mod ring_log;
-mod saved_copies;
 mod spread;
 
 use std::net::SocketAddr;
@@ -67,6 +62,7 @@ use self::clocks::TimeSync;
 use self::copies::LocalCopies;
 use self::departure::Departure;
 use self::estimate::Estimator;
+use self::fence::FenceTracker;
 use self::keepers::Keepers;
 use self::leader_transfer::LeaderTransfer;
 use self::links::LinkExchange;
@@ -109,6 +105,7 @@ pub struct Control {
     reports: ReportQueue,
     time: TimeSync,
     peers: PeerMonitor,
+    fence: FenceTracker,
     links: LinkExchange,
     copies: LocalCopies,
     repair: AntiEntropy,
@@ -181,6 +178,7 @@ impl Control {
             reports: ReportQueue::default(),
             time,
             peers: PeerMonitor::new(Arc::clone(&shared)),
+            fence: FenceTracker::default(),
             links: LinkExchange::new(Arc::clone(&shared)),
             copies,
             repair: AntiEntropy::new(Arc::clone(&shared)),
@@ -340,7 +338,9 @@ impl Control {
         self.advance_restart(now, effects);
         self.publish_wait_reason(now);
 
-        self.peers.check_pause(now);
+        if self.peers.check_lease(now) {
+            self.copies.catch_up();
+        }
         let clock_sources = match self.shared.topology().layout() {
             Some(_) => Vec::new(),
             None => self.time.update_sources(now, &self.membership, &mut self.consensus),
@@ -421,18 +421,16 @@ impl Control {
 
     /// Advances the recovery of this node's copies, and reports to [`RingConsensus`] when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.peers.timeouts.on_tick(now, &self.shared, &mut self.calls, effects);
-        if let Some(isolation) = self.peers.poll_isolation(now) {
-            self.copies.isolate(now, &isolation);
+        if self.fence.poll(now.mono, &self.shared) {
+            let epoch = self.shared.topology().epoch();
+            self.with_consensus(now, effects, |consensus, out| consensus.on_fenced(now.mono, epoch, out));
         }
-        self.copies.follow_removal(&self.peers);
 
         self.advance_inquiry(now, effects);
         self.copies.send_fetches(now, &mut self.calls, effects);
-        if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair, &mut self.calls) {
+        if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, self.fence.fence(), &mut self.repair) {
             self.with_consensus(now, effects, |consensus, out| consensus.on_synced(now.mono, epoch, out));
         }
-        self.copies.request_consents(now, &mut self.calls, effects);
         self.copies.drop_unverified();
     }
 
@@ -446,7 +444,7 @@ impl Control {
     /// is ignored, because the copies and the ring config must not change after they are saved. Call it at a graceful
     /// shutdown, after the workers and all jobs have ended.
     pub fn halt(&mut self, now: Now) -> Option<SavedCopies> {
-        let mut saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
+        let mut saved = self.copies.to_saved(now, self.departure.has_left_for_stop())?;
         saved.record.seen = self.runs.to_saved(&self.shared);
 
         self.is_halted = true;

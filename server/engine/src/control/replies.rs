@@ -68,10 +68,6 @@ impl Control {
                 let Some(Reply::Prefixes(prefixes)) = reply else { return };
                 self.prefix_sync.on_reply(&self.shared, from, sent, &prefixes);
             }
-            CallKind::Timeouts { member, generation } => {
-                let Some(Reply::Timeouts(timeouts)) = reply else { return };
-                self.peers.timeouts.on_reply(member, generation, timeouts);
-            }
             CallKind::Links(slot) => {
                 let Some(Reply::Links(report)) = reply else { return };
                 self.links.on_reply(slot, &report);
@@ -81,10 +77,6 @@ impl Control {
                 let Some(Reply::Fetch(page)) = reply else { return self.copies.on_fetch_lost(now, stream) };
                 self.copies.on_page(now, stream, page, fetch, effects);
                 self.copies.send_fetches(now, &mut self.calls, effects);
-            }
-            CallKind::Refound(source, partitions) => {
-                let Some(Reply::Control(ControlReply::Done)) = reply else { return };
-                self.copies.on_consent(source, &partitions);
             }
             CallKind::LastStop(name) => self.on_run_report(now, &name, run_report_of(reply), effects),
             CallKind::Copies(slot) => self.on_departure_reply(now, slot, reply.and_then(anti_entropy_of), effects),
@@ -122,7 +114,9 @@ impl Control {
         self.time.record_clock(now, pong.sent, pong.status);
         self.peers.record_status(pong.status, &self.time);
         self.runs.on_status(&self.shared, pong.status);
+        self.fence.on_status(now.mono, &self.shared.topology(), pong.status);
 
+        self.peers.extend_lease(now, pong.sent, pong.status);
         self.peers.on_pong(now, pong.peer, pong.sent);
         self.prefix_sync.on_pong(now, &self.shared, pong, &mut self.calls, effects);
     }
@@ -150,8 +144,6 @@ impl Control {
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }
                 | CallKind::Links(_)
-                | CallKind::Refound(..)
-                | CallKind::Timeouts { .. }
                 | CallKind::LastStop(_)
                 | CallKind::Wanted
                 | CallKind::Handover(_)

@@ -6,7 +6,6 @@ use memring_protocol::message::{ControlReply, ControlRequest, RecoveryRequest, R
 use memring_store::KnownEntries;
 
 use super::Control;
-use super::peers::own_timeouts;
 use crate::effect::{Effect, LinkId};
 use crate::replica::pages::ReplyTo;
 use crate::replica::plausible::is_plausible_request;
@@ -42,6 +41,7 @@ impl Control {
             Request::Control(ControlRequest::Ping(status)) => {
                 self.peers.on_ping(now, &status, &self.time);
                 self.runs.on_status(&self.shared, &status);
+                self.fence.on_status(now.mono, &self.shared.topology(), &status);
                 Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
@@ -68,8 +68,6 @@ impl Control {
                 return self.finish_input(now, effects);
             }
 
-            Request::Refound(request) => Reply::Control(self.copies.answer_refounding(now, &request, &self.peers)),
-            Request::Timeouts => Reply::Timeouts(own_timeouts(self.shared.settings())),
             // The requester asks again, and by then this node has sampled its clock.
             Request::LastRun(_) if self.runs.is_age_doubtful() => return self.finish_input(now, effects),
             Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),

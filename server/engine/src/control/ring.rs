@@ -13,9 +13,11 @@ use memring_cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_cop
 use memring_messages::Request;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::ControlRequest;
-use memring_protocol::ring::{MemberState, NodeName, RingConfig};
+use memring_protocol::ring::{Epoch, MemberState, NodeName, RingConfig, RingId};
 
 use super::calls::CallKind;
+use super::copies::Succession;
+use super::fence::FenceTracker;
 use super::{Control, ring_log};
 use crate::effect::Effect;
 use crate::state::{Layout, Topology};
@@ -43,7 +45,7 @@ impl Control {
                         "others counted this node as failed: it joins them again"
                     );
                 }
-                MembershipEffect::NameContested(other) => self.recover_after_name_conflict(&other),
+                MembershipEffect::NameContested(other) => self.on_name_contested(&other),
                 MembershipEffect::NameLost { to, had_name } => self.yield_name(&to, had_name, effects),
                 MembershipEffect::ForeignPacket { ring, from, is_first } => {
                     self.shared.telemetry.counters.control.foreign_packets.increment();
@@ -57,7 +59,7 @@ impl Control {
                         None => self.consensus.on_loading(at, notice.name, notice.percent),
                     };
                     if has_advanced {
-                        self.shared.cluster.note_loading_step();
+                        self.shared.cluster.note_progress();
                     }
                 }
                 MembershipEffect::InOldRing(name) => self.rings.in_old_ring.push(name),
@@ -126,6 +128,11 @@ impl Control {
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
 
+        let succession = self.succession(ring_before, &layout.config);
+        self.copies.leave_layout(&topology, succession, self.peers.has_held_lease());
+        let topology = self.peers.lease_config(now, &topology);
+        self.fence = FenceTracker::new(now.mono, me);
+
         // The record of which members have reported their flushes is indexed by slot, and slots mean other members in
         // another ring.
         if ring_before != Some(layout.config.ring_id) {
@@ -134,18 +141,19 @@ impl Control {
         self.peers.publish_flush_sync(&topology);
         self.publish_topology(now, &topology);
 
-        if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
-            // An operator has forced a minority to continue. Its copies are authoritative, however long it was cut off.
-            self.peers.reset_isolation(now);
-        } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
-            // Copies that were made in another ring are not valid in this one.
-            self.copies.disown_all();
-        }
-
-        self.copies.set_layout(&layout, me);
+        self.copies.enter_layout(succession);
         self.repair.set_layout(now, &layout, me);
-        self.copies.publish_synced_share();
         self.members_changed = true;
+    }
+
+    fn succession(&self, ring_before: Option<RingId>, config: &RingConfig) -> Succession {
+        match ring_before {
+            Some(before) if before == config.ring_id => Succession::Later,
+            Some(before) if inherits_copies(before, config) => Succession::Forced,
+            // The first move begins at once if other nodes wait to join.
+            _ if self.consensus.has_cofounded(config.ring_id) && config.epoch <= Epoch(2) => Succession::Founded,
+            _ => Succession::Joined,
+        }
     }
 
     /// Logs what a config changes, and what is wrong with it. Call it while the topology still has the old one.
@@ -193,11 +201,11 @@ impl Control {
         self.availability.update(now.mono, &self.shared, &self.membership);
     }
 
-    /// Recovers all copies, because the others have sent writes to a later process with this node's name.
-    fn recover_after_name_conflict(&mut self, other: &NodeId) {
+    /// Empties all copies, because the others have sent writes to a later process with this node's name.
+    fn on_name_contested(&mut self, other: &NodeId) {
         let NodeId { name, peer: there, .. } = other;
-        tracing::warn!("other nodes have used another process named {name}, at {there}: comparing all copies");
-        self.copies.recover_after_name_conflict();
+        tracing::warn!("other nodes have used another process named {name}, at {there}");
+        self.copies.on_name_conflict();
     }
 
     /// Makes this process exit, because another process has its node name. Until it has exited, it answers no client

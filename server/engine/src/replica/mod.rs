@@ -38,7 +38,10 @@ use memring_protocol::message::{
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
-use memring_store::{Access, ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, ValueOrigin};
+use memring_store::{
+    Access, ApplyOutcome, CurrentEntry, EntryChange, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store,
+    UpdateOutcome, ValueOrigin,
+};
 
 use self::compare::compare_versions;
 pub(crate) use self::fetch::answer_fetch;
@@ -178,7 +181,10 @@ pub(crate) fn accept_replicate(
 
     note_version(shared, replicate.key, entry.version.stamp, replicate.lineage);
     let applied = match replicate.resend {
-        None => shared.store.apply(now, replicate.key, replicate.fence, *entry),
+        None => match shared.store.apply(now, replicate.key, replicate.fence, *entry) {
+            ApplyOutcome::Superseded if replicate.fence.is_none() => apply_by_stamp(shared, now, replicate.key, entry),
+            applied => applied,
+        },
         Some(resend) => apply_resent(shared, now, replicate, entry, resend),
     };
     log_in_feed(shared, now, replicate);
@@ -215,6 +221,27 @@ pub(crate) fn accept_partial(
     match shared.store.apply_partial(now, key, fence, &entry, value, as_of) {
         Some(applied) => acknowledge(shared, topology, applied, Acknowledgement::Held { synced }),
         None => NEEDS_VALUE,
+    }
+}
+
+/// Stores a write at level one that only the ballot of the eviction mark has refused. A recovery that gives up on a source
+/// promises a ballot that no term follows, so the other replicas may never learn it.
+#[cold]
+fn apply_by_stamp(shared: &Shared, now: UnixMillis, key: KeyRef<'_>, entry: &EntryRef<'_>) -> ApplyOutcome {
+    let stamp = entry.version.stamp;
+    if shared.store.is_flushed(now, &key.to_key(), stamp) {
+        return ApplyOutcome::Superseded;
+    }
+
+    let decide = |held: &CurrentEntry<'_>| match held.version() {
+        None if stamp > held.eviction_mark().stamp => (EntryChange::Write(*entry), ()),
+        _ => (EntryChange::Keep, ()),
+    };
+    match shared.store.update(now, key, decide).0 {
+        UpdateOutcome::Put => ApplyOutcome::Stored,
+        UpdateOutcome::Kept => ApplyOutcome::Superseded,
+        UpdateOutcome::TooLarge => ApplyOutcome::TooLarge,
+        UpdateOutcome::OutOfMemory => ApplyOutcome::OutOfMemory,
     }
 }
 

@@ -231,7 +231,7 @@ fn check_readable(
 ) -> Result<(), Refusal> {
     admit(topology, options.epoch, partition)?;
 
-    let is_last_resort = || options.is_last_resort && shared.serves_unverified(topology, partition);
+    let is_last_resort = || options.is_last_resort && shared.serves_level_one(topology, partition);
     if shared.counts_in_quorum(topology, partition) || is_last_resort() { Ok(()) } else { Err(Refusal::Recovering) }
 }
 

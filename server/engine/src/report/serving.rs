@@ -6,6 +6,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::version::Slot;
 
+use crate::state::members::Lease;
 use crate::state::{Shared, Topology};
 
 /// One member that is down affects all others alike, so their clients would gain nothing by moving.
@@ -21,6 +22,10 @@ const SAMPLE_STEP: usize = 64;
 pub fn check_serving(shared: &Shared) -> Result<(), String> {
     let topology = shared.topology();
     let Some(layout) = topology.layout() else { return Err("no ring yet".to_owned()) };
+
+    if topology.lease() == Lease::Expired && !shared.levels.has_namespace_at_one(&topology) {
+        return Err("too few members answer this node".to_owned());
+    }
 
     let members = &layout.config.members;
     // A lone survivor cannot have a member declared failed, so a suspect counts too.

@@ -22,7 +22,7 @@ use crate::hash::entry_digest;
 use crate::records::WitnessState;
 use crate::replication::Heat;
 use crate::scan::{STEP_ENTRIES, TokenRange};
-use crate::shard::{EntryPage, KnownEntries, PageRequest, bucket_of};
+use crate::shard::{EntryPage, EntryTest, KnownEntries, PageRequest, bucket_of};
 
 /// One page of the versions in some buckets of a partition, without keys and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -167,7 +167,7 @@ impl Replication<'_> {
 
     /// Evicts the entries that `is_current` rejects, in one range from the token `first` on. Returns how many items and
     /// witness records it has dropped, and the token at which the partition continues.
-    pub fn evict_unless(self, first: Token, is_current: &dyn Fn(Token, Version) -> bool) -> (u64, Option<Token>) {
+    pub fn evict_unless(self, first: Token, is_current: &EntryTest<'_>) -> (u64, Option<Token>) {
         let mut shard = self.store.lock(first.partition());
         let range = shard.table().index().range_from(first);
         (shard.evict_unless(range, is_current), range.next())

@@ -62,6 +62,7 @@ pub use self::export::{AccessState, ExportedItem};
 use self::memory::ShardMemory;
 pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
+pub(crate) use self::partitions::EntryTest;
 pub use self::partitions::bucket_of;
 pub use self::removal::TOMBSTONE_TTL_MS;
 pub use self::stub_reader::StubValue;

@@ -12,6 +12,9 @@ use crate::records::{AccessContext, AccessHistory, Addr, Witness, second_of, set
 use crate::replication::{PopularityReports, popularity_of, raise_popularity};
 use crate::scan::TokenRange;
 
+/// A test of an entry by its token, its version and its key, which a witness record lacks.
+pub(crate) type EntryTest<'a> = dyn Fn(Token, Version, Option<&[u8]>) -> bool + 'a;
+
 impl Shard {
     /// Raises a partition's promised ballot, or fails with the higher one that it has promised.
     #[inline]
@@ -93,15 +96,14 @@ impl Shard {
     }
 
     /// Evicts the entries of a range that `is_current` rejects. Returns how many were items or witness records.
-    pub(crate) fn evict_unless(&mut self, range: TokenRange, is_current: &dyn Fn(Token, Version) -> bool) -> u64 {
+    pub(crate) fn evict_unless(&mut self, range: TokenRange, is_current: &EntryTest<'_>) -> u64 {
         let mut dropped = 0;
         for (token, version) in
             self.versions_of(&self.entries.table.members(range), &witnesses_in(&self.entries.table, range))
         {
-            if !is_current(token, version) {
-                dropped += u64::from(
-                    self.entries.table.find_token(token).is_none_or(|addr| self.entries.record(addr).is_item()),
-                );
+            let record = self.entries.table.find_token(token).map(|addr| self.entries.record(addr));
+            if !is_current(token, version, record.map(|record| record.key())) {
+                dropped += u64::from(record.is_none_or(|record| record.is_item()));
                 self.entries.discard_token(token);
             }
         }

@@ -15,7 +15,6 @@ impl LocalCopies {
     pub(in crate::control) fn begin_clearing(&mut self, partition: Partition) {
         debug_assert!(!self.shared.roles.is_synced(partition), "a copy that counts in quorums is never emptied");
 
-        self.shared.roles.set_unverified(partition, false);
         if self.shared.store.replication().begin_clearing(partition) {
             self.recovery.suspend(partition);
         }

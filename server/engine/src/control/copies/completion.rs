@@ -3,24 +3,29 @@
 //! A copy goes through three steps, and is *synced* after the last:
 //!
 //! 1. It is in `changed` whenever a source has sent more, or has become reachable or unreachable.
-//! 2. `check_changed` moves it to `fetched` once enough sources have sent it. If too few are left, the others continue
-//!    without them (a *re-founding*), and it waits in `refoundings` until they have all consented.
+//! 2. `check_changed` moves it to `fetched` once enough sources have sent it, or recovery has given up on them.
 //! 3. `complete_some` drops its unproven entries, in steps, and marks it as synced.
 //!
 //! None of this happens during the inquiry, in which a node finds out whether its saved copies are still usable.
 
-use litemap::LiteMap;
+use std::time::Duration;
+
+use memring_cluster::clocks::SKEW_MAX_MS;
+use memring_cluster::lease::Fence;
 use memring_cluster::now::Now;
-use memring_cluster::recovery::{RecoveredPartition, SourceStatus};
+use memring_cluster::recovery::{Conditions, CopyState, Proof, RecoveredPartition, Verdict};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{EvictionMark, Slot, Version};
+use memring_protocol::version::{EvictionMark, Stamp, Version, round_at};
 use memring_store::ScanBudget;
 
 use super::LocalCopies;
-use crate::control::calls::ControlCalls;
 use crate::control::peers::PeerMonitor;
 use crate::control::repair::AntiEntropy;
+use crate::state::members::Lease;
+
+/// After this time, a clock is ahead of every ballot and stamp that any node had made before.
+const CLOCK_SKEW_MAX: Duration = Duration::from_millis(SKEW_MAX_MS);
 
 /// How many unverified values one tick drops: about a millisecond of work.
 const DROPPED_PER_TICK: usize = 20_000;
@@ -31,23 +36,24 @@ impl LocalCopies {
         &mut self,
         now: Now,
         peers: &mut PeerMonitor,
+        fence: &Fence,
         repair: &mut AntiEntropy,
-        calls: &mut ControlCalls,
     ) -> Option<Epoch> {
         let epoch = self.shared.topology().epoch();
         if self.recovery.is_empty() {
-            peers.stop_proving_majority();
+            peers.stop_awaiting_absent();
             self.changed.clear();
         } else if !self.saved.is_inquiring() {
-            let statuses = peers.source_statuses(now);
-            if !lost_in(&statuses).eq(lost_in(&self.last_statuses)) {
-                self.forget_consents(calls);
-            }
-            if std::mem::take(&mut self.must_check_all) || statuses != self.last_statuses {
-                self.note_gone_sources(&statuses);
+            let conditions = Conditions {
+                statuses: peers.source_statuses(now),
+                acknowledged_by: self.saved.acknowledged_by(),
+                fence: fence.clone(),
+                has_outlived_copies: now.mono.since(*self.lost_at.get_or_insert(now.mono)) >= CLOCK_SKEW_MAX,
+            };
+            if std::mem::take(&mut self.must_check_all) || conditions != self.conditions {
                 self.changed = Partition::all().collect();
                 self.fetched.clear();
-                self.last_statuses = statuses;
+                self.conditions = conditions;
             }
 
             self.check_changed();
@@ -63,52 +69,33 @@ impl LocalCopies {
         Some(epoch)
     }
 
-    /// Tells recovery which sources were reachable at the last check, and are not now.
-    fn note_gone_sources(&mut self, statuses: &LiteMap<Slot, SourceStatus>) {
-        // A saved or synced copy has entries that did not come from the source that has gone.
-        let has_entries = |partition| {
-            let has_no_other_state = !self.saved.may_keep(partition) && !self.shared.roles.is_synced(partition);
-            has_no_other_state && self.shared.store.replication().digest(partition) != 0
-        };
-
-        let were_reachable = self.last_statuses.iter().filter(|(_, status)| **status == SourceStatus::Reachable);
-        for (slot, _) in were_reachable.filter(|(slot, _)| status_in(statuses)(**slot) != SourceStatus::Reachable) {
-            self.recovery.on_source_gone(*slot, has_entries);
-        }
-    }
-
-    /// Empties the copies that can no longer be confirmed, and finds the copies that enough sources have sent.
+    /// Empties the saved copies that can no longer be confirmed, and finds the copies that enough sources have sent.
     fn check_changed(&mut self) {
-        let acknowledged_by = self.saved.acknowledged_by();
         for partition in std::mem::take(&mut self.changed) {
-            if self.recovery.must_be_emptied(partition, acknowledged_by, status_in(&self.last_statuses)) {
-                self.discard(partition);
-            }
-            if self.recovery.is_fetched(partition, acknowledged_by, status_in(&self.last_statuses)) {
-                self.fetched.push_back(partition);
-            } else if !self.missing_consents(partition).is_empty() {
-                self.refoundings.insert(partition);
+            match self.recovery.verdict(partition, &self.conditions) {
+                Verdict::Pending => {}
+                Verdict::Unconfirmed => self.discard_saved(partition),
+                Verdict::Fetched(_) => self.fetched.push_back(partition),
             }
         }
     }
 
     /// Does one step of checking those copies, and lets the checked ones count. Returns whether more is left.
     pub(in crate::control) fn complete_some(&mut self, now: Now, repair: &mut AntiEntropy) -> bool {
-        if self.fetched.is_empty() || self.saved.is_inquiring() {
+        // A starting node would look ready before its copies count.
+        let awaits_lease = self.shared.topology().lease() == Lease::Awaited;
+        if self.fetched.is_empty() || self.must_check_all || self.saved.is_inquiring() || awaits_lease {
             return false;
         }
 
-        let acknowledged_by = self.saved.acknowledged_by();
         let budget = self.shared.store.maintenance().step_budget();
         while let Some(&partition) = self.fetched.front() {
             // Its recovery may have restarted since it was found.
-            if let Some(recovered) = self.recovery.recovered(partition, acknowledged_by, status_in(&self.last_statuses))
-            {
-                if !self.drop_unproven(&recovered, &budget) {
+            if let Some(recovered) = self.recovery.recovered(partition, &self.conditions) {
+                if !self.drop_unproven(now, &recovered, &budget) {
                     break;
                 }
-                self.recovery.finish(partition);
-                self.mark_synced(now, &recovered, repair);
+                self.mark_synced(&recovered, repair);
             }
 
             self.fetched.pop_front();
@@ -122,8 +109,11 @@ impl LocalCopies {
     }
 
     /// Evicts the entries that have too few vouchers. Returns false if the budget has ended before the partition.
-    fn drop_unproven(&mut self, recovered: &RecoveredPartition, budget: &ScanBudget) -> bool {
-        let RecoveredPartition { partition, ref vouchers, eviction_mark: mark, .. } = *recovered;
+    fn drop_unproven(&mut self, now: Now, recovered: &RecoveredPartition, budget: &ScanBudget) -> bool {
+        let RecoveredPartition { partition, proof: Proof { vouchers: needed, gives_up }, ref vouchers, .. } =
+            *recovered;
+        let forgotten = if gives_up { self.mark_of_everything(now, partition) } else { EvictionMark::NONE };
+        let mark = vouchers.eviction_mark().merge(forgotten);
         if mark == EvictionMark::NONE {
             return true;
         }
@@ -131,7 +121,13 @@ impl LocalCopies {
         // The mark comes first, so that no unproven entry can arrive in a range that is checked already.
         self.shared.store.replication().raise_eviction_mark(partition, mark);
 
-        let is_proven = |token: Token, version: Version| vouchers.proves(token, version);
+        // Level one promises less, and would otherwise lose items that a running replica has.
+        let topology = self.shared.topology();
+        let has_source = gives_up && (recovered.sources > 0 || self.state(partition).is_complete());
+        let is_proven = |token: Token, version: Version, key: Option<&[u8]>| {
+            let is_at_one = has_source && self.shared.levels.writes_at_one(&topology, key);
+            vouchers.proves(token, version, if is_at_one { recovered.sources } else { needed })
+        };
         let mut first = recovered.unchecked_from;
         loop {
             let (dropped, next) = self.shared.store.replication().evict_unless(first, &is_proven);
@@ -146,22 +142,29 @@ impl LocalCopies {
         }
     }
 
-    fn mark_synced(&mut self, now: Now, recovered: &RecoveredPartition, repair: &mut AntiEntropy) {
-        let partition = recovered.partition;
-        debug_assert!(self.is_owned(partition), "only owned partitions are recovered");
+    /// Returns a mark that covers every write so far, and promises a ballot above those that this copy may have forgotten.
+    fn mark_of_everything(&self, now: Now, partition: Partition) -> EvictionMark {
+        let me = self.shared.topology().me().expect("only a member has copies");
+        let replication = self.shared.store.replication();
 
-        self.states[partition.index()].was_synced = true;
-        if !self.shared.roles.is_synced(partition) {
-            let was_saved = self.saved.on_complete(now.cluster, partition);
-            if was_saved {
-                self.log.on_kept();
-            }
+        let ballot = replication.promised(partition).above(round_at(now.cluster.0), me);
+        replication.raise_promised(partition, ballot);
+        EvictionMark { ballot, stamp: self.shared.clock.stamp(now.cluster, me, Stamp::ZERO) }
+    }
+
+    fn mark_synced(&mut self, recovered: &RecoveredPartition, repair: &mut AntiEntropy) {
+        let partition = recovered.partition;
+        let state = self.state(partition).clone();
+        self.recovery.finish(partition);
+
+        if state.is_saved() {
+            self.log.on_kept();
         }
+        let is_lost = recovered.proof.gives_up || (state == CopyState::Rebuilding && recovered.sources == 0);
+        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(is_lost));
+
         // Otherwise this copy's writes at level one would lose to earlier ones. A higher promise is no error.
         let _ = self.shared.store.replication().follow_term(partition, recovered.established);
-        if recovered.excludes_lost {
-            self.note_refounding(now, partition);
-        }
 
         // What earlier comparisons with other replicas established does not hold for the new copy. Forget it before the
         // copy gets its new id (the latest stamp), by which the others notice the change. `reset_settled` keeps
@@ -170,12 +173,7 @@ impl LocalCopies {
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
         self.shared.store.replication().reset_settled(partition, latest);
-        self.debug_assert_state(partition);
-
-        // A new ring (epoch 1) re-founds every partition without a source. That loses nothing, so it is not counted.
-        let epoch = self.shared.topology().epoch();
-        let may_have_lost_writes = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
-        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(may_have_lost_writes));
+        self.enter(partition, state.after_recovery(self.shared.topology().position(partition)));
     }
 
     /// Drops the unverified values on disk that no source will name any more. Runs at each tick.
@@ -187,13 +185,4 @@ impl LocalCopies {
                 .drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
         }
     }
-}
-
-/// A source without a status has left the ring. It counts as down until the next config names other sources.
-pub(super) fn status_in(statuses: &LiteMap<Slot, SourceStatus>) -> impl Fn(Slot) -> SourceStatus {
-    |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down)
-}
-
-pub(super) fn lost_in(statuses: &LiteMap<Slot, SourceStatus>) -> impl Iterator<Item = Slot> {
-    statuses.iter().filter(|(_, status)| **status == SourceStatus::Lost).map(|(slot, _)| *slot)
 }

@@ -7,8 +7,8 @@ use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchReply, Provenance};
 use memring_protocol::ring::Epoch;
 
+use super::fetcher::PlannedDelta;
 use crate::control::calls::PendingFetch;
-use crate::control::fetcher::PlannedDelta;
 use crate::effect::{Effect, RecoveryJob};
 use crate::replica::delta::Denial;
 use crate::replica::job::JobWork;

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use memring_cluster::now::{Mono, Now};
+use memring_cluster::clocks::SKEW_MAX_MS;
+use memring_cluster::now::Now;
+use memring_cluster::recovery::CopyState;
 use memring_cluster::runs::RunReports;
 use memring_cluster::saved_copies::SavedCopyError;
 use memring_protocol::entry::UnixMillis;
@@ -15,19 +16,16 @@ use memring_protocol::message::{LastStop, Provenance};
 use memring_protocol::ring::NodeName;
 
 use super::LocalCopies;
-use crate::control::saved_copies::SavedCopyAction;
+use super::saved::SavedCopyAction;
 use crate::state::persistence::StopRecord;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, LossCause};
-
-/// The allowance for clock skew in the times of a saved copy. It must stay well below `--refound-after`.
-const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
 impl LocalCopies {
     /// What to save beside the items at a graceful shutdown; `None` unless this node shares a ring with other members,
     /// or `has_left` one in order to stop. It then has no copies, but its config says who has them. A node that has
     /// found no ring saves again what it has loaded.
-    pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono, has_left: bool) -> Option<SavedCopies> {
+    pub(in crate::control) fn to_saved(&self, now: Now, has_left: bool) -> Option<SavedCopies> {
         let topology = Arc::clone(&self.shared.topology());
         let Some(layout) = topology.layout() else { return self.saved.unused().cloned() };
         let shares_ring = topology.me().is_some() && layout.config.members.len() > 1;
@@ -35,16 +33,10 @@ impl LocalCopies {
             return None;
         }
 
-        let history = self.saved.history();
-        let is_saved =
-            |partition: &Partition| self.shared.roles.is_synced(*partition) || history.is_isolated(*partition);
-        let partitions: Vec<_> = Partition::all().filter(is_saved).collect();
+        let partitions = Partition::all().filter(|partition| self.state(*partition).is_complete()).collect();
+        let counted_until = UnixMillis(now.cluster.0 + SKEW_MAX_MS);
 
-        let isolated = partitions.iter().filter_map(|saved| Some(history.of_isolated(*saved)?.counted_until));
-        let counted_until = isolated.fold(self.valid_until(now, majority_seen_at), UnixMillis::min);
-        let complete_since = partitions.iter().map(|saved| history.complete_since(*saved)).max().unwrap_or_default();
-
-        let unsaved_partitions = self.saved.unconfirmed();
+        let unsaved_partitions = self.unconfirmed();
         if unsaved_partitions > 0 {
             tracing::error!(
                 "not saving {unsaved_partitions} partitions: since the last start, too few replicas have confirmed them"
@@ -54,7 +46,7 @@ impl LocalCopies {
         Some(SavedCopies {
             name: self.shared.settings().name.clone(),
             config: (*layout.config).clone(),
-            provenance: Provenance { ring: layout.config.ring_id, complete_since, counted_until },
+            provenance: Provenance { ring: layout.config.ring_id, complete_since: UnixMillis(0), counted_until },
             single_copies: self.acknowledges_single_copies(),
             at: now.cluster,
             wall_ahead_ms: self.shared.wall_clock.ahead().0,
@@ -66,20 +58,18 @@ impl LocalCopies {
         })
     }
 
-    /// The others may continue without a cut-off node, so its copies are valid only until it last saw a majority.
-    pub(super) fn valid_until(&self, now: Now, majority_seen_at: Mono) -> UnixMillis {
-        let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
-        let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
-        UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))
-    }
-
     pub(in crate::control) fn is_inquiring(&self) -> bool {
         self.saved.is_inquiring()
     }
 
     /// Whether a stop now would lose saved copies that recovery may still confirm.
     pub(in crate::control) fn has_unconfirmed(&self) -> bool {
-        self.saved.unconfirmed() > 0
+        self.unconfirmed() > 0
+    }
+
+    /// How many saved copies have met a ring, and neither count nor are dropped yet.
+    fn unconfirmed(&self) -> usize {
+        self.saved.undecided() + self.recovery.saved().count()
     }
 
     pub(in crate::control) fn on_last_stop(&mut self, from: &NodeName, stop: &LastStop) {
@@ -93,7 +83,7 @@ impl LocalCopies {
         }
     }
 
-    /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
+    /// Drops the saved copies if a new layout is of no ring that inherits them. Call it before the node uses the layout.
     pub(in crate::control) fn check_saved(&mut self, layout: &Layout) {
         if let Some(action) = self.saved.on_config(layout, &self.shared) {
             self.apply_action(action);
@@ -116,7 +106,7 @@ impl LocalCopies {
         let action = self.saved.next_action(now, &layout, reports, alive);
 
         match &action {
-            Some(SavedCopyAction::Keep(stop)) => {
+            Some(SavedCopyAction::Keep(stop, _)) => {
                 self.shared.feed.continue_earlier_run(now.cluster, stop, &layout.config)
             }
             _ if was_inquiring && !self.saved.is_inquiring() => self.shared.feed.discard_earlier_run(),
@@ -125,15 +115,6 @@ impl LocalCopies {
 
         if let Some(action) = action {
             self.apply_action(action);
-            // Plan each recovery again, now with the quorums of the saved copies.
-            for partition in Partition::all() {
-                if self.is_owned(partition) {
-                    self.own(&layout, partition);
-                } else {
-                    self.disown(partition);
-                }
-            }
-            self.must_check_all = true;
         }
 
         self.saved.next_queries(now.mono, alive)
@@ -142,15 +123,19 @@ impl LocalCopies {
     /// Empties the saved copies that the ring gives this node no use for. The others stay until recovery decides.
     fn apply_action(&mut self, action: SavedCopyAction) {
         let dropped: Vec<Partition> = match action {
-            SavedCopyAction::Keep(saved) => {
+            SavedCopyAction::Keep(saved, quorums) => {
                 // Saved stamps and flushes apply only now, because those of dropped copies must not reach the ring.
                 self.shared.clock.observe(saved.latest);
                 self.shared.flushes().merge(saved.flush);
                 self.shared.flushes().merge_prefixes(&saved.prefixes);
 
                 let mut unused = saved.partitions;
-                unused.retain(|partition| !self.saved.is_verifying(*partition));
+                unused.retain(|partition| !quorums.contains_key(partition));
                 self.report_dropped(&unused, &SavedCopyError::Moved);
+
+                for (partition, quorum) in quorums {
+                    self.enter(partition, CopyState::Saved(quorum));
+                }
                 unused
             }
             SavedCopyAction::Drop(partitions, reason) => {
@@ -161,7 +146,7 @@ impl LocalCopies {
         };
 
         for partition in dropped {
-            self.start_empty(partition);
+            self.empty(partition);
         }
     }
 
@@ -183,22 +168,21 @@ impl LocalCopies {
             .report(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
-    /// Empties a copy that too few replicas confirm, or that they may have continued without.
-    pub(super) fn discard(&mut self, partition: Partition) {
-        let counters = &self.shared.telemetry.counters.control;
-        if self.saved.is_verifying(partition) {
-            self.log.on_dropped();
-            counters.saved_partitions_dropped.increment();
-        } else if self.saved.history().is_isolated(partition) {
-            counters.partitions_emptied.increment();
-        }
+    /// Empties a saved copy that too few replicas confirm.
+    pub(super) fn discard_saved(&mut self, partition: Partition) {
+        self.log.on_dropped();
+        self.shared.telemetry.counters.control.saved_partitions_dropped.increment();
+        self.empty(partition);
+    }
 
-        self.start_empty(partition);
+    /// Whether a copy is saved, or may turn out to be.
+    pub(super) fn may_be_saved(&self, partition: Partition) -> bool {
+        self.saved.is_inquiring() || self.state(partition).is_saved()
     }
 
     /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.
     pub(super) fn acknowledges_single_copies(&self) -> bool {
         self.shared.levels.has_allowed_single_copies(&self.shared.topology())
-            || (self.saved.is_verifying_any() && self.saved.knows_single_copies())
+            || (self.saved.knows_single_copies() && self.recovery.saved().next().is_some())
     }
 }

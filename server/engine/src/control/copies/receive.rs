@@ -24,7 +24,7 @@ const QUEUED_PAGE_BYTES_MAX: usize = 8 * FETCH_REPLY_BYTES;
 
 impl LocalCopies {
     pub(in crate::control) fn send_fetches(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-        if !self.is_recovering() || self.jobs.is_full() || self.awaits_ranks || self.may_be_removed {
+        if !self.is_recovering() || self.jobs.is_full() || self.awaits_ranks {
             return;
         }
 
@@ -89,7 +89,6 @@ impl LocalCopies {
     /// Lets a page count, now that its entries are in the store.
     pub(super) fn on_stored(&mut self, now: Now, received: ReceivedPage, refused: RefusedEntries) {
         let ReceivedPage { stream, mut page, fetch, tokens } = received;
-        self.give_way(stream.source, &page, &fetch);
         self.refuse_restarted_partitions(&mut page, &fetch);
 
         for (token, version) in refused {
@@ -98,7 +97,6 @@ impl LocalCopies {
 
         self.inherit_promises(&page);
         self.recovery.on_page(now.mono, stream, &page.partitions, &tokens);
-        self.empty_unconfirmed(&page);
         self.changed.extend(page.partitions.iter().map(|fetched| fetched.partition));
     }
 
@@ -187,19 +185,6 @@ impl LocalCopies {
         }
     }
 
-    /// Of two replicas that may wait for each other, the one with the higher slot gives way.
-    fn give_way(&mut self, source: Slot, page: &FetchReply, fetch: &PendingFetch) {
-        if self.shared.topology().me() < Some(source) {
-            return;
-        }
-
-        for (index, fetched) in page.partitions.iter().enumerate() {
-            if fetched.state == Err(Refusal::Busy) && fetch.is_current(index, fetched.partition, &self.recovery) {
-                self.recovery.give_way(fetched.partition);
-            }
-        }
-    }
-
     /// Applies the per-partition results of a delta request. Returns the tokens that the source holds but did not send.
     fn apply_delta(&mut self, from: Slot, page: &FetchReply, fetch: &PendingFetch) -> Vec<Token> {
         let Some(delta) = &page.delta else { return Vec::new() };
@@ -207,17 +192,10 @@ impl LocalCopies {
         self.saved.note_single_copies(delta.acknowledges_single_copies);
 
         let mut tokens = Vec::new();
-        for (index, ((fetched, result), listed)) in
-            page.partitions.iter().zip(&delta.results).zip(&fetch.listed).enumerate()
-        {
+        for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(&fetch.listed) {
             let partition = fetched.partition;
             match result {
-                // The source's copy was made after this node was given up, so it may not know of all deletes since.
-                DeltaResult::Rebuilt if self.saved.is_verifying(partition) => self.discard(partition),
-                DeltaResult::Rebuilt if fetch.is_current(index, partition, &self.recovery) => {
-                    self.recovery.on_rebuilt(partition, from)
-                }
-                DeltaResult::Rebuilt => {}
+                DeltaResult::Rebuilt if self.state(partition).is_saved() => self.discard_saved(partition),
                 _ if fetched.state.is_err() => continue,
                 // Only these buckets differ. The next request lists their entries.
                 DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
@@ -229,7 +207,7 @@ impl LocalCopies {
                         tokens.push(token);
                     }
                 }
-                DeltaResult::Refused => {}
+                DeltaResult::Refused | DeltaResult::Rebuilt => {}
             }
 
             let shared = delta::tokens_shared(result, listed);
@@ -246,7 +224,7 @@ impl LocalCopies {
     /// Lets the store drop the saved spare copies that their keeper holds too. They would otherwise displace last copies
     /// until repair has compared the partition.
     fn release_saved_spares(&self, source: Slot, partition: Partition, shared: &[Token]) {
-        if !self.shared.keepers.has_spares() || !self.saved.is_verifying(partition) {
+        if !self.shared.keepers.has_spares() || !self.state(partition).is_saved() {
             return;
         }
 
@@ -260,7 +238,7 @@ impl LocalCopies {
     /// Versions are ordered by ballot, then by stamp. With single copies, a replica that missed a change of leader
     /// gives a later write a lower ballot. If the two orders disagree, neither entry is kept.
     fn evict_if_contested(&self, token: Token, other: Version) {
-        if self.saved.knows_single_copies() && self.saved.is_verifying(token.partition()) {
+        if self.saved.knows_single_copies() && self.state(token.partition()).is_saved() {
             let is_contested =
                 |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
             self.shared.store.replication().evict_if(token, other, &is_contested);
@@ -287,16 +265,6 @@ impl LocalCopies {
 
             for fetched in page.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition()) {
                 fetched.state = Err(Refusal::Busy);
-            }
-        }
-    }
-
-    /// Empties the saved copies in a page that is no delta. Only a delta says whether the source's copy is old enough to
-    /// know of all deletes.
-    fn empty_unconfirmed(&mut self, page: &FetchReply) {
-        for fetched in page.partitions.iter().filter(|fetched| fetched.state.is_ok()) {
-            if page.delta.is_none() && self.saved.is_verifying(fetched.partition) {
-                self.discard(fetched.partition);
             }
         }
     }

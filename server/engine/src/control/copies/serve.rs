@@ -1,7 +1,6 @@
 //! The source's side of recovery: answers the fetches of replicas that recover their copies.
 
 use memring_cluster::now::Now;
-use memring_cluster::recovery::RequesterCopy;
 use memring_protocol::key::Partition;
 use memring_protocol::message::{DeltaRequest, FetchReply, FetchRequest, Refusal};
 use memring_store::disk::{DiskRead, LoadOutcome};
@@ -28,11 +27,8 @@ impl LocalCopies {
     ) {
         let (mut page, holes) = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
 
-        // `Recovering` would let the requester re-found the partition without our saved copy. `Busy` makes it retry.
         for fetched in page.partitions.iter_mut().filter(|fetched| fetched.state == Err(Refusal::Recovering)) {
-            let may_keep = self.saved.may_keep(fetched.partition);
-            fetched.state =
-                Err(if may_keep { Refusal::Busy } else { self.refuse_fetch(fetched.partition, RequesterCopy::Empty) });
+            fetched.state = Err(self.refusal_of_incomplete(fetched.partition));
         }
 
         self.pages.send(to, page, holes, effects);
@@ -50,13 +46,6 @@ impl LocalCopies {
         let DeltaRequest { epoch, saved, queries } = request;
         let mut admitted = AdmittedDelta { to, epoch, saved, copies: Vec::new() };
         admitted.copies = queries.iter().map(|(partition, _)| self.served_copy(&admitted, *partition)).collect();
-
-        // If this copy is recovering too, recovery decides what the requester is told.
-        let requester = if saved.is_some() { RequesterCopy::SavedOrIsolated } else { RequesterCopy::Empty };
-        for copy in admitted.copies.iter_mut().filter(|copy| copy.verdict == Err(Denial::Refused(Refusal::Recovering)))
-        {
-            copy.verdict = Err(Denial::Refused(self.refuse_fetch(copy.partition, requester)));
-        }
 
         // Without room for another job, the requester asks again later.
         let capacity = if self.jobs.is_full() { Err(Denial::Refused(Refusal::Busy)) } else { Ok(()) };
@@ -84,10 +73,9 @@ impl LocalCopies {
         }
     }
 
-    /// Tells recovery that a partition was requested in vain, which may change its state, and returns the refusal.
-    fn refuse_fetch(&mut self, partition: Partition, requester: RequesterCopy) -> Refusal {
-        self.changed.push(partition);
-        self.recovery.refuse_fetch(partition, requester)
+    /// `Recovering` lets the requester give up on this node. It must wait for a saved copy, and `Busy` makes it retry.
+    fn refusal_of_incomplete(&self, partition: Partition) -> Refusal {
+        if self.may_be_saved(partition) { Refusal::Busy } else { Refusal::Recovering }
     }
 
     fn served_copy(&self, request: &AdmittedDelta, partition: Partition) -> ServedCopy {
@@ -105,7 +93,15 @@ impl LocalCopies {
         if topology.was_paused() {
             return Err(Denial::Refused(Refusal::Busy));
         }
-        self.saved.check_can_serve(partition, self.shared.roles.is_synced(partition), request.saved)
+
+        // Saved copies confirm each other, or a cluster that has stopped could not start with them.
+        let state = self.state(partition);
+        match self.saved.provenance().zip(request.saved) {
+            _ if state.is_complete() => Ok(()),
+            Some((own, theirs)) if state.is_saved() && own.ring == theirs.ring => Ok(()),
+            Some(_) if state.is_saved() => Err(Denial::Rebuilt),
+            _ => Err(Denial::Refused(self.refusal_of_incomplete(partition))),
+        }
     }
 
     pub(in crate::control) fn on_disk_read(

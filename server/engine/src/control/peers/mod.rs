@@ -4,11 +4,11 @@
 //! their clocks. A ping and its reply carry the sender's status: its clocks, its flushes, and how complete its copies
 //! are. A node whose status has changed pings every peer once, so that no node must poll all others.
 //!
-//! The replies, and what the workers have seen, decide which peers this node avoids and which it queries last. Together
-//! with gossip they also show whether this node is in contact with a majority of the ring: see [`isolation`].
+//! The replies, and what the workers have seen, decide which peers this node avoids and which it queries last. They also
+//! extend this node's [`lease`], and decide how long recovery waits for a member's [`absence`] to end.
 
-mod isolation;
-mod timeouts;
+mod absence;
+mod lease;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,12 +24,10 @@ use memring_messages::Request;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::{ControlRequest, NodeStatus};
-use memring_protocol::ring::{MemberState, RingMember};
+use memring_protocol::ring::{Epoch, MemberState, RingMember};
 use memring_protocol::version::Slot;
 
-pub(super) use self::isolation::Isolation;
-use self::timeouts::MemberTimeouts;
-pub(super) use self::timeouts::own_timeouts;
+use self::lease::LeaseRecord;
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
 use crate::effect::Effect;
@@ -79,6 +77,7 @@ impl MonitoredPeer {
 /// The part of this node's status that peers must learn soon.
 #[derive(PartialEq)]
 struct AdvertisedStatus {
+    epoch: Epoch,
     synced_permille: u16,
     flush: FlushState,
     prefix_digest: u64,
@@ -99,22 +98,14 @@ pub(super) struct PeerMonitor {
     window_ends: Mono,
     /// Since when every tick was on time.
     awake_since: Mono,
-    /// When this process resumed after a long pause, until enough members have answered it.
-    woke_at: Option<Mono>,
+    lease: LeaseRecord,
     advertised: Option<AdvertisedStatus>,
     /// Rises with each change of `advertised`.
     status_version: u64,
     /// Ring members that are not up, and since when.
     absent_since: LiteMap<Slot, Mono>,
-    /// When this node was last in contact with each other member.
-    contacts: LiteMap<Slot, Mono>,
-    /// The isolation at the last tick, unless it has ended.
-    isolation: Option<Isolation>,
-    pub(super) timeouts: MemberTimeouts,
-    /// When a majority of the ring last answered, as far as this node knows.
-    majority_seen_at: Mono,
-    /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
-    is_proving_majority: bool,
+    /// Whether recovery waits for a member that has long been absent.
+    awaits_absent: bool,
 }
 
 impl PeerMonitor {
@@ -126,15 +117,11 @@ impl PeerMonitor {
             schedule: PingSchedule::default(),
             window_ends: Mono(0),
             awake_since: Mono(0),
-            woke_at: None,
+            lease: LeaseRecord::default(),
             advertised: None,
             status_version: 0,
             absent_since: LiteMap::new(),
-            contacts: LiteMap::new(),
-            isolation: None,
-            timeouts: MemberTimeouts::default(),
-            majority_seen_at: Mono(0),
-            is_proving_majority: false,
+            awaits_absent: false,
         }
     }
 
@@ -192,12 +179,11 @@ impl PeerMonitor {
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
         let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));
 
-        // A proof of a majority needs answers younger than a round. Renew each one when it is half as old.
-        let fresh_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
+        let renewal_age = self.renewal_age(now, topology);
         let links = self.shared.peers.links.load();
         let candidates = up.map(|(slot, peer)| {
             let peer = peer.address;
-            let is_fresh = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= fresh_since);
+            let must_renew = renewal_age.is_some_and(|age| self.answer_age(now, topology, slot) >= age);
             let used_at = self.shared.peers.used_at(slot);
             let answered_at = self.shared.peers.answered_at(slot).unwrap_or_default();
             let is_overdue = used_at >= Some(answered_at) && now.mono.since(answered_at) >= OVERDUE_AFTER;
@@ -211,7 +197,7 @@ impl PeerMonitor {
                 is_used: is_disputed || used_at.is_some_and(|at| now.mono.since(at) < USED_FOR),
                 is_watched: is_disputed || self.may_be_slow(peer) || is_overdue,
                 is_doubted: self.is_awaited(peer) || self.shared.peers.is_at_least(peer, Verdict::Unstable),
-                is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
+                is_urgent: !self.is_up_to_date(peer) || must_renew,
             }
         });
         let candidates: Vec<PingCandidate<SocketAddr>> = candidates.collect();
@@ -235,6 +221,7 @@ impl PeerMonitor {
 
     fn update_status_version(&mut self) {
         let current = Some(AdvertisedStatus {
+            epoch: self.shared.topology().epoch(),
             synced_permille: self.shared.cluster.synced_permille(),
             flush: self.shared.store.flush(),
             prefix_digest: self.shared.store.prefixes().digest(),
@@ -252,7 +239,7 @@ impl PeerMonitor {
         let topology = self.shared.topology();
         let member = topology.layout().and_then(|layout| layout.config.member_named(&status.name));
 
-        // The answer tells the member that it is not cut off from this node, even if gossip has yet to learn that.
+        // The member is back, even if gossip has yet to learn that.
         if let Some(since) = member.and_then(|member| self.absent_since.get_mut(&member.slot)) {
             *since = now.mono;
         }

@@ -37,8 +37,6 @@ pub(crate) struct Term {
 pub(crate) struct PartitionRoles {
     /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
-    /// Whether the copy was synced until a long isolation, and has lost no entry since.
-    unverified: Box<[AtomicBool]>,
     /// See [`Self::copy_id`].
     copy_ids: Box<[AtomicU64]>,
     /// See [`Self::term_start`].
@@ -78,7 +76,6 @@ impl PartitionRoles {
     pub(in crate::state) fn new() -> Self {
         Self {
             synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
-            unverified: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             term_starts: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..PARTITIONS).map(|_| WriteState::default()).collect(),
@@ -103,19 +100,10 @@ impl PartitionRoles {
         self.synced[partition.index()].store(synced, Ordering::Release);
     }
 
-    pub(crate) fn is_unverified(&self, partition: Partition) -> bool {
-        self.unverified[partition.index()].load(Ordering::Acquire)
-    }
-
-    pub(crate) fn set_unverified(&self, partition: Partition, is_unverified: bool) {
-        self.unverified[partition.index()].store(is_unverified, Ordering::Release);
-    }
-
     /// Marks the copy as synced under a new id, by which other replicas notice that it was rebuilt.
     pub(crate) fn set_copied(&self, partition: Partition, copy: u64) {
         self.copy_ids[partition.index()].store(copy, Ordering::Release);
         self.set_synced(partition, true);
-        self.set_unverified(partition, false);
     }
 
     /// The id that the copy got when it last became synced.

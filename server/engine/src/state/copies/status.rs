@@ -1,23 +1,29 @@
 //! Whether this node's copy of a partition counts, and how it compares with those of the other replicas.
 
 use memring_protocol::key::Partition;
+use memring_protocol::level::Level;
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
+use crate::state::members::Lease;
 use crate::state::{Shared, Topology};
 
 impl Shared {
-    /// Whether this node's copy of a partition counts in quorums: it is complete, and the process was not paused.
+    /// Whether this node's copy of a partition counts in quorums: it is complete, and the node holds its lease.
     #[inline]
     pub(crate) fn counts_in_quorum(&self, topology: &Topology, partition: Partition) -> bool {
+        topology.lease() == Lease::Held && self.roles.is_synced(partition)
+    }
+
+    /// Whether this node's copy of a partition serves consistency level one, which needs no lease.
+    #[inline]
+    pub(crate) fn serves_level_one(&self, topology: &Topology, partition: Partition) -> bool {
         !topology.was_paused() && self.roles.is_synced(partition)
     }
 
-    /// Whether this node's copy may serve consistency level one although it does not count. It did so throughout the
-    /// isolation after which it is now being verified. The copy of a single replica would also serve the other levels.
-    #[cold]
-    pub(crate) fn serves_unverified(&self, topology: &Topology, partition: Partition) -> bool {
-        let has_other_replicas = topology.layout().is_some_and(|layout| layout.replicas(partition).len() > 1);
-        has_other_replicas && !topology.was_paused() && self.roles.is_unverified(partition)
+    /// Whether this node's copy of a partition can serve a request at this level.
+    #[inline]
+    pub(crate) fn serves(&self, topology: &Topology, partition: Partition, level: Level) -> bool {
+        self.counts_in_quorum(topology, partition) || (level.is_one() && self.serves_level_one(topology, partition))
     }
 
     /// Whether a partition's highest ballot is this node's, and the next write will begin a term.
@@ -38,12 +44,12 @@ impl Shared {
         self.roles.is_synced(partition).then(|| self.roles.copy_id(partition))
     }
 
-    /// Whether this node's copy of a partition has stopped counting because the node was long cut off.
-    pub fn is_isolated(&self, partition: Partition) -> bool {
-        self.roles.is_unverified(partition)
+    /// Whether this node's complete copies count above consistency level one.
+    pub fn holds_lease(&self) -> bool {
+        self.topology().lease() == Lease::Held
     }
 
-    /// How many copies this node has emptied because their partitions were re-founded without it.
+    /// How many copies this node has emptied because they were not intact.
     pub fn partitions_emptied(&self) -> u64 {
         self.telemetry.counters.control.partitions_emptied.value()
     }

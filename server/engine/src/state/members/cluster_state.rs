@@ -25,8 +25,8 @@ pub struct ClusterState {
     synced_permille: AtomicU16,
     /// When all of them will be complete.
     forecast: Mutex<Forecast>,
-    /// How often another node has reported progress in loading its saved items.
-    loading_steps: AtomicU64,
+    /// How often another node has loaded more of its saved items, or the wait for the fence of a move has advanced.
+    progress_steps: AtomicU64,
     advertised_list: Mutex<AdvertisedList>,
     pub(super) availability: ArcSwap<Availability>,
     pub(super) waiting: ArcSwapOption<WaitReason>,
@@ -124,12 +124,12 @@ impl ClusterState {
         self.synced_permille.store(permille, Ordering::Relaxed);
     }
 
-    pub(super) fn loading_steps(&self) -> u64 {
-        self.loading_steps.load(Ordering::Relaxed)
+    pub(super) fn progress_steps(&self) -> u64 {
+        self.progress_steps.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn note_loading_step(&self) {
-        self.loading_steps.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn note_progress(&self) {
+        self.progress_steps.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn advertised_list(&self) -> AdvertisedList {

@@ -11,7 +11,7 @@ use memring_cluster::now::Mono;
 
 /// A process whose control thread has not run for this time may have lost its name. That takes three seconds of silence
 /// (`cluster::membership`).
-const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
+pub(crate) const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// The value of `running_until` for a process without peers, which never counts as paused.
 const ALWAYS: u64 = u64::MAX;

@@ -39,11 +39,13 @@ pub use self::cluster_state::ClusterState;
 pub(crate) use self::cluster_state::{AdvertisedList, PingReport};
 pub(super) use self::features::PeerFeatures;
 pub(super) use self::heartbeat::Heartbeat;
+pub(crate) use self::heartbeat::PAUSE_THRESHOLD;
 pub use self::lifecycle::{DrainState, DrainView, Lifecycle};
 pub(crate) use self::measurements::Measurements;
 pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth};
 pub use self::progress::CopyProgress;
 pub(crate) use self::topologies::{Topologies, TopologyCache};
+pub(crate) use self::topology::Lease;
 pub use self::topology::{Layout, Topology, TopologyPeer};
 
 /// A map between threads with the same order in every run.

@@ -14,14 +14,14 @@ pub struct CopyProgress {
     epoch: Epoch,
     /// For the members that have had incomplete copies in this epoch.
     best_permille: LiteMap<Slot, u16>,
-    /// The bytes that this node has fetched, plus the steps of the nodes that load saved items.
+    /// The bytes that this node has fetched, plus the steps of nodes that load saved items, and of a move that waits.
     work: u64,
 }
 
 impl CopyProgress {
     /// Returns whether any node has loaded or fetched more, or the ring has changed, since the last call.
     pub fn poll(&mut self, shared: &Shared) -> bool {
-        let work = shared.telemetry.counters.control.recovery_bytes.value() + shared.cluster.loading_steps();
+        let work = shared.telemetry.counters.control.recovery_bytes.value() + shared.cluster.progress_steps();
         let mut has_advanced = std::mem::replace(&mut self.work, work) < work;
 
         let topology = shared.topology();

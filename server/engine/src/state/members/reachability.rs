@@ -10,7 +10,7 @@ use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
 use super::peers::PeerHealth;
-use super::topology::Topology;
+use super::topology::{Lease, Topology};
 use crate::state::copies::LastWriter;
 
 impl PeerHealth {
@@ -62,15 +62,16 @@ impl PeerHealth {
             || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_silent(topology, *slot))
     }
 
-    /// Whether a replica of the partition is out of reach, for this node or for another replica. Without such an outage,
-    /// a missing quorum is a matter of moments, and worth waiting for.
+    /// Whether a replica of the partition is out of reach, for this node or for another replica, or this node is cut off
+    /// from the ring. Without such an outage, a missing quorum is a matter of moments, and worth waiting for.
     pub(crate) fn has_outage(&self, topology: &Topology, partition: Partition) -> bool {
         let Some(layout) = topology.layout() else { return false };
         let replicas = layout.all_replicas(partition);
         let links = self.links.load();
 
         let is_cut = |from: Slot| replicas.iter().any(|to| !links.reaches(from, *to));
-        replicas.iter().any(|slot| !self.is_reachable(topology, *slot) || is_cut(*slot))
+        topology.lease() == Lease::Expired
+            || replicas.iter().any(|slot| !self.is_reachable(topology, *slot) || is_cut(*slot))
     }
 
     /// Whether an outage keeps this node from a majority of complete copies. `incomplete` are the replicas that have

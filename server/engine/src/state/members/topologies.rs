@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::{ArcSwap, Cache, Guard};
 use memring_protocol::ring::Epoch;
 
-use super::topology::Topology;
+use super::topology::{Lease, Topology};
 
 /// A thread's cached topology, which follows the shared one. While nothing changes, an access costs one load and does
 /// not touch the shared reference count.
@@ -42,7 +42,7 @@ impl Topologies {
     #[cold]
     pub(crate) fn note_pause(&self) {
         if !self.load().was_paused() {
-            self.current.rcu(|topology| topology.with_paused(true));
+            self.current.rcu(|topology| topology.with_lease(Lease::Paused));
         }
     }
 

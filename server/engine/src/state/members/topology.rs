@@ -11,6 +11,7 @@ use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, Placeme
 use memring_protocol::version::Slot;
 
 use memring_cluster::quorum::Slots;
+use memring_cluster::recovery::Position;
 
 /// A ring member that gossip knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,6 +22,20 @@ pub struct TopologyPeer {
     pub address: SocketAddr,
     /// Its state in gossip.
     pub state: MemberState,
+}
+
+/// Whether a node's complete copies serve: see [`memring_cluster::lease`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Lease {
+    /// They serve all levels.
+    #[default]
+    Held,
+    /// The node has just become a member, and its first pings are under way. They serve level one.
+    Awaited,
+    /// Too few voters have answered. They serve level one.
+    Expired,
+    /// The process was paused for long, and has heard from too few members since. They serve no level.
+    Paused,
 }
 
 /// The replicas of all partitions in one ring config, precomputed so that a request only indexes an array.
@@ -98,8 +113,7 @@ pub struct Topology {
     peers: Arc<[Option<TopologyPeer>]>,
     /// How often a member's name has gone to another process.
     address_changes: u16,
-    /// Whether this process was paused for long, and has heard from too few members since.
-    was_paused: bool,
+    lease: Lease,
 }
 
 impl Topology {
@@ -118,7 +132,7 @@ impl Topology {
             far,
             peers: Arc::default(),
             address_changes: self.address_changes,
-            was_paused: self.was_paused,
+            lease: self.lease,
         }
     }
 
@@ -136,13 +150,18 @@ impl Topology {
         Self { peers: by_slot.into(), address_changes, ..self.clone() }
     }
 
-    pub(crate) fn with_paused(&self, was_paused: bool) -> Self {
-        Self { was_paused, ..self.clone() }
+    pub(crate) fn with_lease(&self, lease: Lease) -> Self {
+        Self { lease, ..self.clone() }
+    }
+
+    #[inline]
+    pub(crate) fn lease(&self) -> Lease {
+        self.lease
     }
 
     #[inline]
     pub(crate) fn was_paused(&self) -> bool {
-        self.was_paused
+        self.lease == Lease::Paused
     }
 
     /// Where partitions lie; `None` before a ring is known.
@@ -181,6 +200,13 @@ impl Topology {
     pub(crate) fn slot_at(&self, address: SocketAddr) -> Option<Slot> {
         let index = self.peers.iter().position(|peer| peer.as_ref().is_some_and(|peer| peer.address == address))?;
         Slot::new(index as u16)
+    }
+
+    /// Where this node stands in a partition.
+    pub(crate) fn position(&self, partition: Partition) -> Position {
+        let replicas = self.layout.as_ref().map_or(&[][..], |layout| layout.replicas(partition));
+        let next = self.layout.as_ref().and_then(|layout| layout.next_replicas(partition));
+        Position::new(self.epoch(), self.me, replicas, next)
     }
 
     /// Whether gossip expects a member to answer.

@@ -64,11 +64,24 @@ impl LiveLevels {
         self.write(key).unwrap_or_else(|| default_level(topology))
     }
 
+    /// Whether a key's namespace is written at level one. For an entry without its key, all namespaces must be.
+    pub(crate) fn writes_at_one(&self, topology: &Topology, key: Option<&[u8]>) -> bool {
+        let is_at_one = |key: &[u8]| self.write_level(topology, key).is_one();
+        key.map_or_else(|| key_of_each_namespace(&self.current()).all(is_at_one), is_at_one)
+    }
+
     /// Whether all reads and writes are at level one, unless a request specifies more.
     pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
-        let levels = self.current();
-        let is_at_one = |key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one();
-        key_of_each_namespace(&levels).all(is_at_one)
+        key_of_each_namespace(&self.current()).all(|key| self.is_at_one(topology, key))
+    }
+
+    /// Whether some keys are read and written at level one.
+    pub(crate) fn has_namespace_at_one(&self, topology: &Topology) -> bool {
+        key_of_each_namespace(&self.current()).any(|key| self.is_at_one(topology, key))
+    }
+
+    fn is_at_one(&self, topology: &Topology, key: &[u8]) -> bool {
+        self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one()
     }
 
     pub(crate) fn view(&self, topology: &Topology) -> LevelsView {
@@ -117,7 +130,7 @@ impl Shared {
         level.needed(replicas.len()) == 1
             && replicas.contains(&me)
             && layout.next_replicas(partition).is_none_or(is_enough_in)
-            && self.counts_in_quorum(topology, partition)
+            && self.serves(topology, partition, level)
     }
 
     /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.

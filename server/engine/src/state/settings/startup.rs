@@ -135,7 +135,7 @@ pub struct Settings {
     pub nodes_total: Option<usize>,
     /// `--rejoin-empty`.
     pub rejoin_empty: bool,
-    /// How long other replicas wait for a failed one before the complete copies that are left count as the truth.
+    /// How long a recovering replica waits for a failed one before it gives up on that source.
     pub refound_after: Duration,
     /// How long a cluster that was stopped waits for its earlier members before it founds a ring without them.
     pub start_wait: Duration,

@@ -241,7 +241,7 @@ counters! {
         /// Bytes that the volume lacks for saving the present items at a graceful shutdown.
         ("snapshot_missing_bytes", "memring_snapshot_missing_bytes")
             = PerNode(|node| node.shared.telemetry.process().snapshot_missing_bytes);
-        /// Partitions declared complete although too few complete copies were left.
+        /// Partitions whose recovery found too few complete copies. Their earlier items miss until more copies return.
         ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
         /// Hints in memory.
         ("hints", _) = Summed(|node| node.shared.repair.lock_hints().unsaved_count() as u64);
@@ -270,7 +270,7 @@ counters! {
         (_, "memring_saved_partitions_dropped_total") counted in saved_partitions_dropped;
         /// Merges into another ring, in which this node dropped its items.
         (_, "memring_ring_merges_total") counted in ring_merges;
-        /// Copies emptied on return, because their partitions were re-founded without them.
+        /// Copies emptied on return, because the ring had changed too much meanwhile.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.
         ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.lock_queue().unsaved_count() as u64);

@@ -325,7 +325,7 @@ impl FastPath<'_> {
 
         let can_write_alone = is_only_replica(layout, me, partition)
             && level.needed(1) == 1
-            && self.shared.counts_in_quorum(topology, partition);
+            && self.shared.serves(topology, partition, level);
         if !can_write_alone || key.len() + new.value.len() > self.shared.settings().store.item_bytes_max {
             return Err(SetError::Declined);
         }

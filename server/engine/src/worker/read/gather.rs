@@ -5,7 +5,7 @@
 
 use memring_cluster::now::{Mono, Now};
 use memring_cluster::quorum::Slots;
-use memring_cluster::read::{ReadOp, ReadStep, staying_answers_needed};
+use memring_cluster::read::{LastResort, ReadOp, ReadStep, staying_answers_needed};
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -21,6 +21,7 @@ use super::queries::QueryMessages;
 use super::rules::is_only_copy;
 use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
+use crate::state::members::Lease;
 use crate::state::{Counters, Shared, Topology};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
@@ -143,6 +144,14 @@ impl<'a> KeyReader<'a> {
             None => ReadOp::new(candidates, needed),
             Some(next) => self.read_during_move(candidates, level, replicas, next),
         };
+        if level.is_one() {
+            // If this node has no lease, the replicas that it reaches have none either.
+            op.set_last_resort(if topology.lease() == Lease::Expired {
+                LastResort::Taken
+            } else {
+                LastResort::Allowed
+            });
+        }
         if let KeyReadState::Avoiding(slot) = read.state {
             op.avoid(slot);
         }

@@ -35,7 +35,7 @@
 //! | rule | function | paths |
 //! |---|---|---|
 //! | An observed get takes no shortcut. | [`is_observed`] | 1, 2 |
-//! | A copy counts if it is complete and the process was not paused. | `Shared::counts_in_quorum` | all |
+//! | A copy counts if it is complete and the node holds its lease. | `Shared::counts_in_quorum` | all |
 //! | Such a copy is enough if the level needs no other, also after a move. | `Shared::can_read_locally` | 1, 3 |
 //! | It can be compared if the level needs more and the key is not moving. | `Confirmation::of` | 2 |
 //! | A local miss is final only if there is no other replica. | `rules::is_only_copy` | 1, 3 |

@@ -7,11 +7,10 @@
 //! - The [`AttemptStamp`] does the same for a write at level one, which has no leader.
 
 use memring_messages::{AttemptStamp, Features, WriteId, WriteRequest};
-use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp};
+use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, round_at};
 
 use super::operation::{WriteOp, is_unordered, may_retry};
 use super::short::ShortWrite;
-use super::takeover::round_at;
 use super::target::{Destination, prefers_leader};
 use crate::worker::runtime::context::Context;
 
@@ -76,7 +75,7 @@ fn allow_current_terms<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
         "only a repeatable write goes on after a lost attempt, and it is then in doubt"
     );
 
-    let current_round = round_at(ctx.cluster_time()).max(write.terms.after.round());
+    let current_round = round_at(ctx.cluster_time().0).max(write.terms.after.round());
     write.terms.extend_to(Ballot::end_of(current_round + ROUNDS_AHEAD));
 }
 

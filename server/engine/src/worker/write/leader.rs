@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use memring_cluster::mutation::is_unordered_at_one;
 use memring_cluster::now::Mono;
-use memring_messages::{Message, Reply, WriteRequest};
+use memring_messages::{Message, Reply, WriteId, WriteRequest};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{Refusal, RequestId, WriteReply};
@@ -41,7 +41,7 @@ use super::outcome::Outcome;
 use super::pre_vote::PendingPreVote;
 use super::replication_state::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
-use super::unordered::{apply_unordered, is_last_resort};
+use super::unordered::apply_unordered;
 use crate::effect::{Effect, LinkId};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
@@ -195,9 +195,11 @@ impl Leader {
         if !layout.replicas(partition).contains(&me) {
             return Err(Refusal::NotReplica);
         }
-        let is_local = matches!(origin, WriteOrigin::Local(_));
-        let takes_it_anyway = || needs_no_term(request) && is_last_resort(ctx, request, is_local);
-        if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {
+        // A write above level one to a single replica needs no term either, but has an id.
+        let is_at_one = || needs_no_term(request) && request.id == WriteId::NONE;
+        let serves = ctx.shared.counts_in_quorum(ctx.topology, partition)
+            || (is_at_one() && ctx.shared.serves_level_one(ctx.topology, partition));
+        if !serves {
             return Err(Refusal::Recovering);
         }
         if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {

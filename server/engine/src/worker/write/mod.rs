@@ -157,7 +157,6 @@ impl<P> Writes<P> {
             is_meta_set,
             too_large: None,
             redirects: 0,
-            is_last_resort: false,
             needs_takeover: false,
             attempt: 0,
             retries_in_doubt: 0,
@@ -332,10 +331,6 @@ impl<P> Writes<P> {
     fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: Outcome) {
         let Some(write) = self.writes.close(id, ctx) else { return };
         if Some(from) == ctx.topology.me() {
-            // Reads would otherwise prefer any complete copy to this one, which is being verified.
-            if write.is_last_resort {
-                ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
-            }
             return self.succeed(write, outcome);
         }
 

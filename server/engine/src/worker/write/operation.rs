@@ -76,8 +76,6 @@ pub(crate) struct WriteOp<P> {
     pub(super) too_large: Option<Box<Mutation>>,
     /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,
-    /// Whether all replicas have refused the write once.
-    pub(super) is_last_resort: bool,
     /// Whether the next replica must relay the write or take over, because the leader seems unreachable.
     pub(super) needs_takeover: bool,
     /// The number of the last attempt.

@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use memring_cluster::quorum::{Quorum, QuorumState};
 use memring_messages::{Message, Reply, Request, TermRange};
-use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Refusal, WriteReply};
-use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
+use memring_protocol::version::{Ballot, Slot, round_at};
 
 use super::leader::{Leader, WriteOrigin, WritePhase, other_leader};
 use super::pre_vote::{PendingPreVote, RELAY_LOST, heard_leader, may_have_leader, may_relay, send_relayed};
@@ -32,16 +31,11 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long to wait for another thread of this process that is taking the partition over, or transferring it.
 pub(super) const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
-/// Returns the round of a term that begins now: the milliseconds since 2025.
-pub(crate) fn round_at(now: UnixMillis) -> u64 {
-    now.0.saturating_sub(STAMP_EPOCH_UNIX_MS)
-}
-
 /// Makes a replica promise a new ballot of its own, so that it takes the partition over at its next write. Two replicas
 /// can otherwise name each other for ever, if one has lost its promise in a restart.
 #[cold]
 pub(super) fn nominate(ctx: &mut Context<'_>, partition: Partition, replica: Slot) {
-    let ballot = Ballot::NONE.above(round_at(ctx.cluster_time()), replica);
+    let ballot = Ballot::NONE.above(round_at(ctx.cluster_time().0), replica);
     if Some(replica) == ctx.topology.me() {
         return ctx.shared.store.replication().raise_promised(partition, ballot);
     }
@@ -210,7 +204,7 @@ impl Leader {
         }
 
         // The round follows the clock. So a new term is above earlier ones even if all nodes have forgotten them.
-        let round = round_at(ctx.cluster_time()).min(terms.last.round());
+        let round = round_at(ctx.cluster_time().0).min(terms.last.round());
         // Promise locally first. This fails only if another thread has promised a higher ballot in between.
         let (ballot, digest) = loop {
             let highest = ctx.shared.store.replication().promised(partition).max(terms.after);

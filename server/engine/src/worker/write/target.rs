@@ -27,22 +27,10 @@ pub(super) fn choose_destination<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) -
     {
         return Some(Destination { slot, must_take_over: false });
     }
-    likely_leader(ctx, write).or_else(|| last_resort(ctx, write))
-}
-
-/// Starts again with the first replica, once all have refused a write at level one. An isolated copy then takes it.
-#[cold]
-fn last_resort<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) -> Option<Destination> {
-    if !prefers_leader(write) || write.has_transient_failure {
-        return None;
-    }
-
-    write.is_last_resort = true;
-    write.tried.clear();
     likely_leader(ctx, write)
 }
 
-#[inline(always)] // The cold caller would otherwise keep it out of each write.
+#[inline(always)]
 fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination> {
     let partition = write.key.partition();
     let replicas = ctx.topology.layout()?.replicas(partition);
@@ -106,6 +94,6 @@ pub(super) fn lacks_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
 /// twice: to the leader, and to the successor that this one has just got.
 #[inline]
 pub(super) fn prefers_leader<P>(write: &WriteOp<P>) -> bool {
-    let takes_any_replica = write.redirects >= 2 || write.absent_delete.is_some() || write.is_last_resort;
+    let takes_any_replica = write.redirects >= 2 || write.absent_delete.is_some();
     is_unordered(write) && write.replica_count > 1 && !takes_any_replica
 }

@@ -11,9 +11,9 @@
 
 use memring_cluster::mutation::{KeyChange, is_blind, is_unordered_at_one, mutate, with_token};
 use memring_messages::{AttemptStamp, Lineage, Parent, Reply, WriteId, WriteRequest};
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, WriteReply};
-use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use memring_store::EntryChange::Keep;
 use memring_store::{CurrentEntry, UpdateOutcome};
 
@@ -40,28 +40,6 @@ impl From<Rejection> for Reply {
             Rejection::Outdated(stamp) => Self::Outdated(stamp),
         }
     }
-}
-
-/// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up. Reads
-/// prefer the other replicas, so the coordinator must have tried those first. An earlier release does not come back.
-#[cold]
-pub(super) fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest, is_local: bool) -> bool {
-    let partition = request.key.partition();
-    let will_come_back = request.prefers_leader && (is_local || request.stamp.is_some());
-
-    !will_come_back
-        && ctx.shared.serves_unverified(ctx.topology, partition)
-        && ctx.shared.peers.has_outage(ctx.topology, partition)
-        && !has_successor_in_reach(ctx, partition)
-}
-
-/// Whether reads go to a node that takes over a leaving member's copy, and so could overtake a write's replication.
-fn has_successor_in_reach(ctx: &Context<'_>, partition: Partition) -> bool {
-    let Some(layout) = ctx.topology.layout().filter(|layout| layout.is_leave()) else { return false };
-    let is_successor = |slot: &&Slot| !layout.replicas(partition).contains(slot);
-
-    let mut successors = layout.next_replicas(partition).into_iter().flatten().filter(is_successor);
-    successors.any(|slot| ctx.shared.peers.may_query(ctx.topology, *slot))
 }
 
 /// Applies a write to this replica. Returns the entry that the others must hold, if anything changed.

@@ -339,8 +339,7 @@ impl RecordedKey {
     fn note_holders(&mut self, cluster: &Cluster, write: usize, version: Version) {
         // A copy that has yet to be complete for the first time may start again.
         let partition = key_of(&self.name).partition();
-        let is_copy =
-            |shared: &Arc<Shared>| shared.synced_copy_id(partition).is_some() || shared.is_isolated(partition);
+        let is_copy = |shared: &Arc<Shared>| shared.synced_copy_id(partition).is_some();
 
         for node in (0..cluster.size()).filter(|node| cluster.shared(*node).is_some_and(is_copy)) {
             let is_held = cluster.held(node, &self.name).is_some_and(|(held, _)| held.stamp == version.stamp);

@@ -8,7 +8,6 @@
 //! reports of how they last stopped determine that placement.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use memring_cluster::now::{Mono, Now};
@@ -28,9 +27,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 /// The progress of the inquiry: which nodes have answered, and how long it has waited for the others.
 pub(super) struct Inquiry {
-    /// The first ring config that this node has adopted in this run.
-    config: Arc<RingConfig>,
-    /// The voters of `config`. The list is empty if the copies were saved in the same ring.
+    /// The voters of this run's first ring config. The list is empty if the copies were saved in the same ring.
     founders: Vec<NodeName>,
     answered: BTreeSet<NodeName>,
     /// When the next round of queries is due.
@@ -42,11 +39,10 @@ pub(super) struct Inquiry {
 }
 
 impl Inquiry {
-    pub(super) fn new(config: &Arc<RingConfig>, saved: &SavedCopies, start_wait: Duration) -> Self {
+    pub(super) fn new(config: &RingConfig, saved: &SavedCopies, start_wait: Duration) -> Self {
         let founders = config.voters().filter(|_| config.ring_id != saved.config.ring_id);
         Self {
             founders: founders.map(|member| member.name.clone()).collect(),
-            config: Arc::clone(config),
             answered: BTreeSet::from([saved.name.clone()]),
             query_at: Mono(0),
             waited: Duration::ZERO,
@@ -90,7 +86,7 @@ impl Inquiry {
             return None;
         }
         if self.founders.is_empty() {
-            return Some(SavedPlacement::in_same_ring(&saved.config, &self.config));
+            return Some(Ok(SavedPlacement::in_same_ring(&saved.name, &saved.config, running)));
         }
 
         // The ring is new, so the founders' reports must show how and when the old one stopped.
@@ -109,7 +105,7 @@ impl Inquiry {
         let stops = founder_reports.into_iter().map(|(name, report)| (name.clone(), report.stop.clone())).collect();
         // With an empty list of live nodes, `unanswered` yields only founders.
         let awaits_founder = self.unanswered(&[]).next().is_some() && self.waited < self.start_wait;
-        match SavedPlacement::in_new_ring(&saved.config, running, &stops) {
+        match SavedPlacement::in_new_ring(&saved.name, &saved.config, running, &stops) {
             Err(SavedCopyError::TooFew { .. }) if awaits_founder => None,
             outcome => Some(outcome),
         }

@@ -10,15 +10,15 @@
 //! - A *plain fetch*, which every release knows, has one digest per partition. If that differs, all entries are sent.
 
 use memring_cluster::now::Now;
-use memring_cluster::recovery::Recovery;
+use memring_cluster::recovery::{CopyState, Recovery};
 use memring_messages::{Features, Request};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
 use memring_protocol::message::{DeltaRequest, FetchRange, FetchRequest, RefetchRequest};
 use memring_protocol::version::{Slot, Version};
 
-use super::calls::PendingFetch;
-use super::saved_copies::SavedCopyTracker;
+use super::saved::SavedCopyTracker;
+use crate::control::calls::PendingFetch;
 use crate::replica::delta::DeltaPosition;
 use crate::state::Shared;
 
@@ -60,10 +60,12 @@ struct KnownVersions {
 impl FetchPlanner<'_> {
     /// Chooses the kind of request for the first of these partitions, and adds as many of the others as it can.
     pub(super) fn plan(&self, mut cursors: Vec<Cursor>) -> FetchPlan {
-        self.keep_same_provenance(&mut cursors);
+        // A request says only once whether its copies are saved.
+        let is_saved = |(partition, _): &Cursor| self.recovery.state(*partition).is_some_and(CopyState::is_saved);
+        let are_saved = cursors.first().is_some_and(is_saved);
+        cursors.retain(|cursor| is_saved(cursor) == are_saved);
 
-        let provenances = cursors.iter().filter_map(|(partition, _)| self.saved.provenance(*partition));
-        let provenance = provenances.max_by_key(|provenance| provenance.complete_since);
+        let provenance = self.saved.provenance().filter(|_| are_saved);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, self.recovery.attempt(*partition))).collect();
         let pending = PendingFetch { attempts, ..PendingFetch::default() };
 
@@ -76,15 +78,6 @@ impl FetchPlanner<'_> {
         let request = DeltaRequest { epoch: self.shared.topology().epoch(), saved: provenance, queries: Vec::new() };
         let positions = cursors.into_iter().map(|cursor| self.delta_position(cursor)).collect();
         FetchPlan { request: PlannedRequest::Delta(request, positions), pending }
-    }
-
-    /// Keeps the partitions whose saved copies stopped counting in quorums at the same time as the first one's. A delta
-    /// request has one provenance, which states that time.
-    fn keep_same_provenance(&self, cursors: &mut Vec<Cursor>) {
-        let counted_until = |partition| self.saved.provenance(partition).map(|provenance| provenance.counted_until);
-
-        let first = cursors.first().and_then(|(partition, _)| counted_until(*partition));
-        cursors.retain(|(partition, _)| counted_until(*partition) == first);
     }
 
     /// Plans a refetch if this node has disks and versions to list, and otherwise a plain fetch.

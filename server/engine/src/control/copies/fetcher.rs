@@ -12,9 +12,9 @@ use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{DeltaQuery, DeltaRequest, RecoveryRequest};
 use memring_protocol::version::Slot;
 
-use super::calls::{CallKind, ControlCalls, PendingFetch};
 use super::fetch_requests::{FetchPlan, FetchPlanner, PlannedRequest};
-use super::saved_copies::SavedCopyTracker;
+use super::saved::SavedCopyTracker;
+use crate::control::calls::{CallKind, ControlCalls, PendingFetch};
 use crate::effect::Effect;
 use crate::replica::delta::DeltaPosition;
 use crate::state::Shared;
