@@ -360,9 +360,6 @@ mutant dead_leaver_waited_for a_leaver_that_dies server/cluster/src/recovery/sta
 mutant forced_ring_starts_empty removals/survivors_of server/engine/src/control/ring.rs \
   'if inherits_copies(before, config) =>' \
   'if inherits_copies(before, config) && false =>'
-mutant earlier_release_cancels removals/a_leave_is server/cluster/src/ring/cancel.rs \
-  'if is_cancellation {' \
-  'if is_cancellation && false {'
 mutant only_copy_cancels removals/a_leave_is server/cluster/src/ring/cancel.rs \
   'config.replicas > 1 && promises == voters' \
   'promises == voters'
@@ -451,9 +448,6 @@ mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/cluster/src/prefix_retention.rs \
   'if compared_at.is_none_or(|at| at <= retiring.begins) {' \
   'if compared_at.is_none() || now <= retiring.begins {'
-mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node server/engine/src/worker/command/flush_support.rs \
-  ' || self.reported.get(slot) == Some(&false)' \
-  ''
 
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
@@ -919,9 +913,6 @@ mutant retried_batch_applied_twice batches/a_retried_batch_that_has server/engin
 mutant batch_shares_cas_token batches/each_change server/cluster/src/batch.rs \
   'self.mutations.len() - 1 - index' \
   '0'
-mutant batch_beside_older_release batches/nothing_is_batched server/engine/src/worker/write/batch.rs \
-  'Features::BATCHES' \
-  'Features::NONE'
 
 # The order on a connection.
 mutant quiet_write_overtaken connection_order/no_write server/engine/src/worker/request/pipeline.rs \

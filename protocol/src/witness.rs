@@ -1,7 +1,6 @@
 //! Witness records in a page of entries: items of which a replica has kept all but the key and the value.
 //!
-//! Such an entry has a *placeholder* as its key: the prefix of its namespace, with the token of the real key. Nodes
-//! without [`KEYLESS_WITNESSES`](crate::frame::KEYLESS_WITNESSES) send the real key.
+//! Such an entry has a *placeholder* as its key: the prefix of its namespace, with the token of the real key.
 
 use serde::{Deserialize, Serialize};
 

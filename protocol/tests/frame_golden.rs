@@ -387,7 +387,7 @@ fn fragments_and_credits_have_these_bytes() {
     }
 }
 
-/// The same messages as to earlier releases, but for moments: items end at 0x6000_0001_0002 ms.
+/// Items end at 0x6000_0001_0002 ms.
 #[test]
 fn messages_with_milliseconds_have_these_bytes() {
     let ends = Expiry::at_millis(0x6000_0001_0002);
@@ -571,7 +571,7 @@ fn requests_without_values() {
 }
 
 #[test]
-fn a_wanted_number_of_replicas_has_a_kind_that_earlier_releases_refuse() {
+fn a_wanted_number_of_replicas_has_a_kind_of_its_own() {
     let message = RingMessage::WantsReplicas { ring: RingId(7), replicas: 2 };
     let request = ControlRequest::Ring { from: NodeName::new("n").expect("a legal name"), message };
     check_request(Request::Control(request), "06000000011c0000 04016e090702");
@@ -633,7 +633,7 @@ fn recovery_requests_and_their_answers() {
 }
 
 #[test]
-fn a_witness_record_without_a_key_keeps_its_token_and_is_evicted_for_an_earlier_release() {
+fn a_witness_record_without_a_key_keeps_its_token() {
     let version = Version { ballot: Ballot(3), stamp: Stamp(5) };
     let item = Item { value: Bytes::new(), flags: 0, cas: 5, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let entry = (KeyRef::of_token(b"S:", Token(7)).unwrap().to_key(), Entry { version, body: Body::Item(item) });
@@ -653,9 +653,6 @@ fn a_witness_record_without_a_key_keeps_its_token_and_is_evicted_for_an_earlier_
     };
     let witnessed = |token| page(vec![entry.clone()], vec![WitnessedValue { token, value_len: 9 }], EvictionMark::NONE);
 
-    let evicted = Message::Reply(ID, page(Vec::new(), Vec::new(), EvictionMark::of(version)));
-    assert_eq!(Message::Reply(ID, witnessed(7)).without_keyless_witnesses(), Some(evicted));
-
     let mut bytes = BytesMut::new();
     encode(&Message::Reply(ID, witnessed(8)), &mut bytes).unwrap();
     assert!(decode(&mut bytes).is_err(), "only a witness record may name its token");
@@ -668,7 +665,7 @@ fn a_witness_record_without_a_key_keeps_its_token_and_is_evicted_for_an_earlier_
 }
 
 #[test]
-fn witness_records_and_what_an_earlier_release_gets_instead() {
+fn witness_records_have_these_bytes() {
     let version = Version { ballot: Ballot(3), stamp: Stamp(5) };
     let handed = HandedValue { key: key("k"), version, value: Bytes::from_static(b"v") };
     check_request(
@@ -676,7 +673,7 @@ fn witness_records_and_what_an_earlier_release_gets_instead() {
         "1b000000010f0000 01000000016b030000000000000005000000000000000100000076",
     );
     let witness = Reply::Read(vec![ReadResult::Witness(version)]);
-    check_reply(witness.clone(), "1300000001810000 01000703000000000000000500000000000000");
+    check_reply(witness, "1300000001810000 01000703000000000000000500000000000000");
 
     let item = Item { value: Bytes::new(), flags: 0, cas: 5, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
     let entry = |name| (key(name), Entry { version, body: Body::Item(item.clone()) });
@@ -696,12 +693,7 @@ fn witness_records_and_what_an_earlier_release_gets_instead() {
     let with_witness = page(vec![entry("cold"), entry("empty")], vec![witnessed]);
     let mut bytes = BytesMut::new();
     encode(&Message::Reply(ID, with_witness.clone()), &mut bytes).unwrap();
-    assert_eq!(decode(&mut bytes), Ok(Some(Message::Reply(ID, with_witness.clone()))));
-    for (new, old) in
-        [(witness, Reply::Read(vec![ReadResult::Absent])), (with_witness, page(vec![entry("empty")], Vec::new()))]
-    {
-        assert_eq!(Message::Reply(ID, new).without_eviction_fields(), Some(Message::Reply(ID, old)));
-    }
+    assert_eq!(decode(&mut bytes), Ok(Some(Message::Reply(ID, with_witness))));
 }
 
 #[test]
@@ -724,7 +716,7 @@ fn samples_and_estimates() {
 }
 
 #[test]
-fn eviction_fields_and_what_an_earlier_release_gets_instead() {
+fn eviction_fields_have_these_bytes() {
     let mark = EvictionMark { ballot: Ballot(3), stamp: Stamp(5) };
     let popularity = Popularity { frequency: 2, is_promoted: true };
     check_request(Request::Popular(vec![(Token(7), popularity)]), "0d000000010e0000 01000000070000000000000006");
@@ -758,36 +750,10 @@ fn eviction_fields_and_what_an_earlier_release_gets_instead() {
         Request::Write(WriteRequest { offered_by: Slot::new(1023), ..plain }),
         "2300000001020000 09000000000000000204ff030300000000000000050000000000000001000000016b06",
     );
-
-    let page = |eviction_mark, popular| {
-        let state = Ok(PartitionState { promised: Ballot(7), digest: 5, dropped: Stamp(9), eviction_mark });
-        let partitions = vec![FetchedPartition { partition: Partition::new(1).unwrap(), state, cursor: None }];
-        Reply::Fetch(FetchReply {
-            witnesses: Vec::new(),
-            partitions,
-            entries: Vec::new(),
-            flush: flush(),
-            popular,
-            prefixes: None,
-            delta: None,
-        })
-    };
-    let (request, reply) =
-        (|request| Message::Request(RequestId(1), request), |reply| Message::Reply(RequestId(1), reply));
-    for (new, old) in [
-        (request(write(true)), request(write(false))),
-        (request(resent(Resend::Restore(Stamp(5)))), request(Request::Replicate(replicate.clone()))),
-        (reply(Reply::Read(vec![ReadResult::MaybeEvicted(mark)])), reply(Reply::Read(vec![ReadResult::Absent]))),
-        (reply(page(mark, Vec::new())), reply(page(EvictionMark::NONE, Vec::new()))),
-        (reply(page(EvictionMark::NONE, vec![(Token(7), popularity)])), reply(page(EvictionMark::NONE, Vec::new()))),
-    ] {
-        assert_eq!(old.without_eviction_fields(), None);
-        assert_eq!(new.without_eviction_fields(), Some(old));
-    }
 }
 
 #[test]
-fn prefix_flushes_and_what_an_earlier_release_gets_instead() {
+fn prefix_flushes_have_these_bytes() {
     let table = PrefixTable::single(b"a:", Stamp(5));
     let request = PrefixRequest { table: table.clone(), digest: 7 };
     check_request(Request::Prefixes(Box::new(request)), "0800000001160000 000102613a050007");
@@ -809,15 +775,10 @@ fn prefix_flushes_and_what_an_earlier_release_gets_instead() {
     };
     check_reply(page(Some(table.clone().into())), "1500000001840000 00000000000000000000000001000102613a050000");
     let pong = |prefix_digest| Reply::Control(ControlReply::Pong(NodeStatus { prefix_digest, ..status() }));
-    for (new, old, added) in [
-        (pong(Some(7)), pong(None), &[7, 0, 0, 0, 0, 0, 0, 0][..]),
-        (page(Some(table.into())), page(None), b"a:\x05\0\0"),
-    ] {
-        let (new, old, mut bytes) = (Message::Reply(ID, new), Message::Reply(ID, old), BytesMut::new());
-        encode_unfragmented(&new, ExpiryFormat::Milliseconds, &mut bytes).unwrap();
+    for (reply, added) in [(pong(Some(7)), &[7, 0, 0, 0, 0, 0, 0, 0][..]), (page(Some(table.into())), b"a:\x05\0\0")] {
+        let (message, mut bytes) = (Message::Reply(ID, reply), BytesMut::new());
+        encode_unfragmented(&message, ExpiryFormat::Milliseconds, &mut bytes).unwrap();
         assert!(bytes.ends_with(added));
-        assert_eq!(decode(&mut bytes), Ok(Some(new.clone())));
-        assert_eq!(old.without_prefix_fields(), None);
-        assert_eq!(new.without_prefix_fields(), Some(old));
+        assert_eq!(decode(&mut bytes), Ok(Some(message)));
     }
 }

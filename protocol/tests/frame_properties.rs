@@ -51,21 +51,13 @@ proptest! {
     }
 
     #[test]
-    fn a_peer_of_an_earlier_release_is_sent_seconds(message in messages::message()) {
-        let (mut buffer, mut rounded) = (BytesMut::from("before"), BytesMut::new());
-        encode(&message, &mut rounded).expect("within the limits");
-        match encode_unfragmented(&message, ExpiryFormat::WholeSecondsOnly, &mut buffer) {
-            Ok(()) => {
-                prop_assert_eq!(&buffer[6..], &rounded[..]);
-                prop_assert_eq!(decode(&mut rounded), Ok(Some(message)));
-            }
-            Err(error) => {
-                prop_assert_eq!(error, FrameError::Fraction(rounded.len() - HEADER_BYTES));
-                prop_assert_eq!(&buffer[..], b"before");
-                let decoded_rounded = decode(&mut rounded).expect("a frame").expect("whole");
-                prop_assert!(decoded_rounded != message && encode_unfragmented(&decoded_rounded, ExpiryFormat::WholeSecondsOnly, &mut buffer).is_ok());
-            }
-        }
+    fn a_message_in_seconds_is_rounded_only_once(message in messages::message()) {
+        let (mut first, mut second) = (BytesMut::new(), BytesMut::new());
+        encode(&message, &mut first).expect("within the limits");
+
+        let rounded = decode(&mut first.clone()).expect("a frame").expect("whole");
+        encode(&rounded, &mut second).expect("within the limits");
+        prop_assert_eq!(first, second);
     }
 
     #[test]

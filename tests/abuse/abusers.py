@@ -169,7 +169,7 @@ def preamble():
     """What a node says first to another: protocol/src/frame/preamble.rs."""
     name = b"stranger"
     cluster = int.from_bytes(hashlib.sha1(CLUSTER.encode()).digest()[:8], "big")
-    body = b"memring\0" + struct.pack("<QQQB", 0, cluster, 1, len(name)) + name
+    body = b"memring\0" + struct.pack("<QQQB", 0xFFFD1F, cluster, 1, len(name)) + name
     return struct.pack("<IBBHQ", len(body), 1, 0, 0, 0) + body
 
 

@@ -3,7 +3,6 @@
 
 use bytes::BytesMut;
 use memring_engine::report::{feed_page, node_stats};
-use memring_messages::Features;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::{ChangeKind, FeedRequest};
 use memring_protocol::level::Level;
@@ -218,44 +217,25 @@ fn a_batch_that_has_not_arrived_runs_on_the_next_leader_unless_it_has_only_incre
 }
 
 #[test]
-fn a_batch_takes_effect_once_whenever_its_leader_crashes_and_whatever_release_takes_over() {
+fn a_batch_takes_effect_once_whenever_its_leader_crashes() {
     let lines = ["append key 0 0 1\r\n2", TOUCH, "append key 0 0 1\r\n3"];
 
-    for successor in [Features::CURRENT, Features::V0_4] {
-        let mut values = Vec::new();
+    let mut values = Vec::new();
 
-        for crash_after_ms in [0, 3, 5, 7, 9] {
-            let mut ring = Ring::new();
-            ring.cluster.network.conditions.delay_min_us = 2000;
-            ring.cluster.network.conditions.delay_max_us = 2000;
-            let client = ring.begin(&lines);
+    for crash_after_ms in [0, 3, 5, 7, 9] {
+        let mut ring = Ring::new();
+        ring.cluster.network.conditions.delay_min_us = 2000;
+        ring.cluster.network.conditions.delay_max_us = 2000;
+        let client = ring.begin(&lines);
+        ring.cluster.run_for(millis(crash_after_ms));
 
-            // The coordinator does not know yet that the follower was rolled back.
-            ring.cluster.features[ring.followers[0]] = successor;
-            ring.cluster.run_for(millis(crash_after_ms));
-
-            let (replies, value) = ring.take_over(client);
-            let is_acknowledged = replies.iter().any(|reply| reply != IN_DOUBT);
-            let value = value.expect("two replicas have the key");
-            assert!(value == "123" || (value == "1" && !is_acknowledged), "{crash_after_ms} ms: {replies:?}, {value}");
-            values.push(value);
-        }
-        assert_eq!(values.last().map(String::as_str), Some("123"));
+        let (replies, value) = ring.take_over(client);
+        let is_acknowledged = replies.iter().any(|reply| reply != IN_DOUBT);
+        let value = value.expect("two replicas have the key");
+        assert!(value == "123" || (value == "1" && !is_acknowledged), "{crash_after_ms} ms: {replies:?}, {value}");
+        values.push(value);
     }
-}
-
-#[test]
-fn nothing_is_batched_while_a_replica_is_an_older_release() {
-    let follower = Ring::new().followers[1];
-    let mut cluster = Cluster::new(ClusterOptions::ring_of(4), 1);
-    cluster.features[follower] = Features::V0_4;
-    cluster.start_all(&[0, 1, 2, 3]);
-    cluster.await_healthy(&[0, 1, 2, 3], seconds(30));
-
-    let Ring { mut cluster, coordinator, .. } = Ring::of(cluster);
-    assert_ne!(coordinator, follower);
-    assert_eq!(pipeline(&mut cluster, coordinator, &[INCR; 20]), Vec::from_iter((2..22).map(Response::Number)));
-    assert_eq!(batched(&cluster, coordinator), 0);
+    assert_eq!(values.last().map(String::as_str), Some("123"));
 }
 
 #[test]

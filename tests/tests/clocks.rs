@@ -1,6 +1,5 @@
 //! Nodes whose clocks are wrong: they go by the cluster's time, which never runs backwards.
 
-use memring_messages::Features;
 use memring_protocol::entry::Expiry;
 use memring_protocol::text::Response;
 use memring_protocol::version::Stamp;
@@ -136,31 +135,6 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
                     assert_eq!(Some(ends), cluster.expiry(0, &key).and_then(Expiry::unix_millis), "{gives} on {copy}");
                 }
             }
-        }
-    }
-}
-
-#[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_later_at_most() {
-    for seed in 0..share_of(15, 5) {
-        let mut cluster = Cluster::new(ClusterOptions::default(), seed);
-        let old = (seed % 3) as usize;
-        cluster.features[old] = Features::V0_1;
-        cluster.features[(old + 1) % 3] = if seed % 2 == 1 { Features::V0_1 } else { Features::CURRENT };
-        cluster.start_all(&ALL);
-        cluster.await_healthy(&ALL, seconds(90));
-        for (number, node) in (0..12).zip(ALL.into_iter().cycle()) {
-            let key = format!("key-{number}");
-            let (answer, before, after) = timed_request(&mut cluster, node, &format!("set {key} 0 5 1\r\nv"));
-            assert_eq!(answer, Response::Stored);
-            cluster.run_for(millis(317));
-            for copy in ALL {
-                let ends = cluster.expiry(copy, &key).and_then(Expiry::unix_millis).expect("every node is a replica");
-                let (first, last) = (before + 5000 - TOGETHER_MS, after + 6000 + TOGETHER_MS);
-                assert!((first..=last).contains(&ends), "through {node}, on {copy}: {} ms", ends - before);
-            }
-            assert!(cluster.get(old, &key).is_some());
         }
     }
 }

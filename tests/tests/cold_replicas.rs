@@ -1,7 +1,6 @@
 //! `--cold-replicas`: a full cache keeps the values of cold items on their keepers only, and witness records elsewhere.
 
 use memring_engine::state::{MemoryPortion, Namespace, Settings};
-use memring_messages::Features;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
@@ -536,15 +535,4 @@ fn disks_hold_each_cold_item_once_and_keep_it_over_a_crash() {
     cluster.restart_after(2, seconds(1));
     cluster.await_healthy(&ALL, seconds(120));
     assert!(hits(&mut cluster, 0, items, "quorum") > items * 95 / 100);
-}
-
-#[test]
-fn no_copy_is_dropped_early_while_a_member_runs_an_earlier_release() {
-    let mut cluster = Cluster::new(options(), 1);
-    cluster.features[2] = Features::V0_1;
-    cluster.start_all(&ALL);
-    cluster.await_healthy(&ALL, seconds(60));
-    cluster.run_for(seconds(3));
-    fill(&mut cluster, ITEMS);
-    assert_eq!(cluster.sum(&ALL[..2], "spares_dropped"), 0);
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use memring_engine::state::{Namespace, Settings};
-use memring_messages::Features;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::seconds;
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -83,15 +82,5 @@ fn another_member_continues_the_estimate_after_a_crash() {
     read_in_rounds(&mut cluster, &[0, 1, 2], 1);
     cluster.crash(0);
     cluster.run_for(seconds(10));
-    assert_twice_the_memory_is_enough(&mut cluster, &[1, 2]);
-}
-
-#[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_member_of_an_earlier_release_is_passed_over() {
-    let mut cluster = Cluster::new(options(), 3);
-    cluster.features[0] = Features::V0_1;
-    cluster.start_all(&[0, 1, 2]);
-    cluster.await_healthy(&[0, 1, 2], seconds(60));
     assert_twice_the_memory_is_enough(&mut cluster, &[1, 2]);
 }

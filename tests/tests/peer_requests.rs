@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use memring_cluster::now::Now;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::worker::Worker;
-use memring_messages::{Features, Message, ReadRequest, Replicate, Reply, Request, wire};
+use memring_messages::{Message, ReadRequest, Replicate, Reply, Request, wire};
 use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::message::{Acknowledgement, ReadMode, ReadResult, Refusal, RequestId};
@@ -46,7 +46,7 @@ fn replicate_request(cluster: &Cluster, key: &str) -> Replicate {
 
 fn read_in_place(worker: &mut Worker, now: Now, request: Request) -> Vec<ReadResult> {
     let (mut frame, mut reply) = (BytesMut::new(), BytesMut::new());
-    wire::encode(Message::Request(ID, request), Features::CURRENT, &mut frame).unwrap();
+    wire::encode(Message::Request(ID, request), &mut frame).unwrap();
     let (read, _) = ReadRequestRef::decode(&frame).unwrap().unwrap();
 
     if let Some(pieces) = worker.answer_peer_read(now, &read, &mut reply).unwrap().unwrap() {

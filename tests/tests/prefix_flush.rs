@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use memring_messages::Features;
 use memring_protocol::prefix_flush::PREFIXES_MAX;
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::text::{Command, Response};
@@ -152,28 +151,6 @@ fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
 }
 
 #[test]
-fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the_node() {
-    let mut cluster = Cluster::new(options(), 5);
-    cluster.features[2] = Features::V0_1;
-    cluster.start_all(&ALL);
-    cluster.await_healthy(&ALL, seconds(90));
-    write_keys(&mut cluster, 0, "a:");
-    let earlier = Err("cannot flush a prefix: n3 runs an earlier release; upgrade all nodes first".to_owned());
-    assert_eq!(flush(&mut cluster, 0, "a:"), earlier);
-    cluster.run_for(seconds(2));
-    cluster.network.split(&[2], &[0, 1]);
-    assert_eq!(flush(&mut cluster, 1, "a:"), earlier, "it would return with the items");
-    assert_eq!(found(&mut cluster, 0, "a:"), KEYS);
-
-    cluster.network.heal();
-    cluster.crash(2);
-    cluster.features[2] = Features::CURRENT;
-    cluster.start(2);
-    cluster.await_healthy(&ALL, seconds(90));
-    assert_eq!((flush(&mut cluster, 0, "a:"), found(&mut cluster, 2, "a:")), (Ok(()), 0));
-}
-
-#[test]
 fn a_delayed_prefix_flush_happens_on_time_on_a_node_that_is_cut_off_unless_it_was_replaced() {
     let mut cluster = Cluster::started(options(), 11);
     for (operation, prefix) in (0..).zip([b"all:a", b"all:b"]) {
@@ -206,17 +183,16 @@ fn a_delayed_prefix_flush_that_is_due_is_not_replaced_on_an_idle_cluster() {
 }
 
 #[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_member_whose_release_nobody_knows_is_named() {
+fn a_prefix_flush_does_not_need_a_member_that_no_running_node_has_reached() {
     let mut cluster = Cluster::started(options(), 10);
     cluster.run_for(seconds(2));
     cluster.crash(2);
-    let unknown = "cannot flush a prefix: n3 is down and may run an earlier release; start or remove it";
-    for (node, expected) in [(0, Ok(())), (1, Err(unknown.to_owned()))] {
+
+    for node in [0, 1] {
         cluster.crash(node);
         cluster.start(node);
         cluster.run_for(seconds(5));
-        assert_eq!(flush(&mut cluster, node, "a:"), expected);
+        assert_eq!(flush(&mut cluster, node, "a:"), Ok(()));
     }
 }
 

@@ -44,9 +44,3 @@ fn this_tree_has_a_version_of_its_own() {
     let same = RELEASES.iter().find(|(version, _)| *version == env!("CARGO_PKG_VERSION"));
     assert_eq!(same, None, "raise the version, or an upgrade can keep the image of this release");
 }
-
-#[test]
-fn the_features_of_each_release_are_known() {
-    let commits: Vec<&str> = RELEASES.iter().map(|(_, commit)| &commit[..7]).collect();
-    assert_eq!(commits, memring_messages::RELEASES.map(|(commit, _)| commit));
-}

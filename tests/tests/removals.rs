@@ -1,7 +1,6 @@
 //! `memring remove` and cancelled drains in simulated clusters. `SIM_SEEDS` and `SIM_SEED` work as in `sim`.
 
 use memring_engine::control::RemovalError;
-use memring_messages::Features;
 use memring_protocol::text::Response;
 use memring_tests::sim::removals::{COVERAGE, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
@@ -52,21 +51,15 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
 fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
     let count = env_number("SIM_SEEDS").unwrap_or(6);
     let met = run_seeds("sim removals", count, operate_through_faults);
-    // The last case needs free memory, because an earlier release does not keep its promises in a full cache.
-    let cases = &COVERAGE[..COVERAGE.len() - usize::from(env_number("SIM_FULL") == Some(1))];
-    assert_coverage("sim removals", &met, cases, count >= 100);
+    assert_coverage("sim removals", &met, &COVERAGE, count >= 100);
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_leave_is_taken_back_only_where_no_reader_relies_on_its_end() {
     // Two configs: the leave and its end. Four: the node has left and joined again.
-    for (nodes, replicas, has_earlier, configs) in
-        [(4, 3, false, 2), (4, 3, true, 4), (3, 3, true, 2), (2, 2, true, 4), (2, 1, false, 4)]
-    {
-        let mut cluster = filled(nodes, replicas);
-        cluster.features[1] = if has_earlier { Features::V0_1 } else { Features::CURRENT };
-        assert_eq!(configs_of_a_cancelled_drain(cluster), configs, "{nodes} nodes, {replicas} copies, {has_earlier}");
+    for (nodes, replicas, configs) in [(4, 3, 2), (3, 3, 2), (2, 1, 4)] {
+        assert_eq!(configs_of_a_cancelled_drain(filled(nodes, replicas)), configs, "{nodes} nodes, {replicas} copies");
     }
 }
 

@@ -1,7 +1,6 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
 //! `SIM_FROM=x` starts at another one. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
-use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;
 use memring_tests::sim::availability::Outage;
 use memring_tests::sim::configurations::{self, run_any_configuration, run_any_configuration_through_outage};
@@ -16,7 +15,7 @@ use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::wrong_clocks::{self, run_with_wrong_clocks};
-use memring_tests::sim::{collisions, mixed_releases, neighbours, single_copy, splits};
+use memring_tests::sim::{collisions, neighbours, single_copy, splits};
 
 /// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 2;
@@ -71,14 +70,6 @@ fn availability_holds_in_every_outage_of_three_nodes() {
 #[ignore = "slow: make sim"]
 fn availability_holds_in_sampled_outages_of_five_and_twelve_nodes() {
     run_seeds("sim availability", env_number("SIM_SEEDS").unwrap_or(SEEDS), |seed| Outage::sampled(seed).check(seed));
-}
-
-#[test]
-#[ignore = "slow: make sim"]
-fn nothing_is_lost_or_stale_beside_nodes_of_each_release() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(2);
-    let met = run_seeds("sim releases", count, mixed_releases::run_mixed);
-    assert_coverage("sim releases", &met, &RELEASES.map(|(commit, _)| commit), count >= RELEASES.len() as u64);
 }
 
 #[test]

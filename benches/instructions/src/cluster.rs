@@ -15,7 +15,7 @@ use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;
 use memring_messages::wire::{self, BorrowedMessage};
-use memring_messages::{Features, Message, Reply, Request};
+use memring_messages::{Message, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::ring::NodeName;
@@ -320,7 +320,7 @@ fn members_up(shared: &Shared) -> usize {
 }
 
 fn encode(message: Message, out: &mut BytesMut) {
-    let long = wire::encode(message, Features::CURRENT, out).expect("what a node says fits a frame");
+    let long = wire::encode(message, out).expect("what a node says fits a frame");
     assert!(long.is_none(), "nothing here is large");
 }
 

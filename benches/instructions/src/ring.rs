@@ -13,8 +13,8 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::worker::Worker;
+use memring_messages::Message;
 use memring_messages::wire::{self, BorrowedMessage};
-use memring_messages::{Features, Message};
 use memring_protocol::frame::AckBatch;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
@@ -241,8 +241,7 @@ impl Ring {
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
                         let way = &mut self.requests[node][node_at(peer)];
-                        let long =
-                            wire::encode_replicate(id, &replicate, Features::CURRENT, &mut way.bytes).expect("it fits");
+                        let long = wire::encode_replicate(id, &replicate, &mut way.bytes).expect("it fits");
                         assert!(long.is_none(), "nothing here is large");
                     }
                 }
@@ -290,6 +289,6 @@ impl Ring {
 }
 
 fn put(message: Message, way: &mut Way) {
-    let long = wire::encode(message, Features::CURRENT, &mut way.bytes).expect("every message fits its frame");
+    let long = wire::encode(message, &mut way.bytes).expect("every message fits its frame");
     assert!(long.is_none(), "nothing here is large");
 }

@@ -3,9 +3,7 @@
 //! A replica acknowledges most requests of a link in one loop iteration, in order, and with the same result: "held and
 //! synced", which means that it has stored the entry and that its copy of the partition is complete. The upper bits of
 //! a request id are a counter, and the lower [`INDEX_BITS`] are an index into the sender's table, so consecutive ids
-//! are close together and can be delta-encoded. Any other acknowledgement uses the long form. Only peers with the
-//! [`ACKNOWLEDGEMENTS`](super::ACKNOWLEDGEMENTS) feature get these frames; an older peer gets one frame per
-//! acknowledgement.
+//! are close together and can be delta-encoded. Any other acknowledgement uses the long form.
 //!
 //! ```text
 //! header  kind 0x88, request id: the base for the first record's delta

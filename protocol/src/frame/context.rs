@@ -1,4 +1,4 @@
-//! The frame that links the next request to a trace. Only peers with the [`CONTEXTS`](super::CONTEXTS) feature get it.
+//! The frame that links the next request to a trace.
 //!
 //! It is a separate frame so that untraced requests, which are nearly all, cost nothing extra.
 //!

@@ -55,7 +55,7 @@ impl Extension {
     }
 
     /// Also sends the tokens of the keys with a short read, write or replicate request, so that the receiver need not
-    /// hash them. Releases up to 0.4.0 close the link on such a frame.
+    /// hash them.
     #[inline]
     #[must_use]
     pub fn with_key_tokens(self) -> Self {

@@ -45,12 +45,10 @@ pub(super) fn key_len<'k>(key: impl Into<KeyRef<'k>>) -> usize {
 /// How a frame body encodes expiry times: as seconds (u32), rounded up, or as milliseconds (u64). 0 means never.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExpiryFormat {
-    /// In seconds, which every node understands.
+    /// In seconds. Release 0.6.0 sends requests so until its peer's preamble has arrived, and snapshots of version 1
+    /// consist of such replies.
     Seconds,
-    /// In seconds, but an expiry that would need rounding fails with [`FrameError::Fraction`]. Used until the peer's
-    /// features are known.
-    WholeSecondsOnly,
-    /// In milliseconds, for a peer with the [`MILLISECONDS`](super::MILLISECONDS) feature.
+    /// In milliseconds.
     Milliseconds,
 }
 
@@ -69,8 +67,6 @@ pub(super) struct Writer<'a> {
     external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
     expiry_format: ExpiryFormat,
-    /// Whether an expiry was rounded up to a whole second.
-    is_rounded: bool,
     has_key_tokens: bool,
 }
 
@@ -86,7 +82,7 @@ impl<'a> Writer<'a> {
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
         let expiry_format = ExpiryFormat::Seconds;
-        Self { out, start, external: None, external_bytes: 0, expiry_format, is_rounded: false, has_key_tokens: false }
+        Self { out, start, external: None, external_bytes: 0, expiry_format, has_key_tokens: false }
     }
 
     /// Like `new`, but large values go into `external` and are not copied.
@@ -107,16 +103,6 @@ impl<'a> Writer<'a> {
 
     pub(super) fn has_millis(&self) -> bool {
         self.expiry_format == ExpiryFormat::Milliseconds
-    }
-
-    /// Fails if an expiry was rounded although the format forbids that.
-    pub(super) fn finish(self) -> Result<(), FrameError> {
-        if self.is_rounded && self.expiry_format == ExpiryFormat::WholeSecondsOnly {
-            // A message that fits one frame counts in full against the limit of the queue in which it waits.
-            let is_long = self.body_len() > UNFRAGMENTED_BYTES_MAX;
-            return Err(FrameError::Fraction(if is_long { self.out.len() - self.start } else { self.body_len() }));
-        }
-        Ok(())
     }
 
     pub(super) fn u8(&mut self, number: u8) {
@@ -200,7 +186,6 @@ impl<'a> Writer<'a> {
         if self.has_millis() {
             return self.u64(expiry.unix_millis().unwrap_or(0));
         }
-        self.is_rounded |= !expiry.is_whole_second();
         self.u32(expiry.unix_seconds().unwrap_or(0));
     }
 

@@ -19,33 +19,16 @@
 //! - Another wire version closes the link, because the bodies would mean something else.
 //! - An unknown request kind is consumed and reported as [`FrameError::UnknownRequest`], so that the server can refuse
 //!   that one request and continue. An unknown reply kind closes the link, because nobody requested it.
-//! - A write with an unknown mutation is consumed and refused too: see [`FrameError::UnknownMutation`]. Releases up to
-//!   commit b9dcb62 close the link instead.
-//! - Some requests are sent to any peer, and older peers refuse them. After a refused anti-entropy query, the peer's
-//!   copies are not compared. After a refused recovery request, refetch or touch, the peer gets a fetch or the complete
-//!   entry. A peer that refuses a key report is listed as unable to answer, and one that refuses samples or an
-//!   estimate gets no more of them.
-//! - Votes on cancelling a member's departure have their own kind, so that an older node refuses only them.
+//! - A write with an unknown mutation is consumed and refused too: see [`FrameError::UnknownMutation`].
 //! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
 //! - A new field in a hot-path body goes into an [`Extension`], and a new message into a [`CustomFrame`]. A feature bit
-//!   in the [`Preamble`] announces each.
-//! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments, a read's reply only above
-//!   `limits::UNFRAGMENTED_READ_BYTES_MAX`.
-//! - [`ACKNOWLEDGEMENTS`]: acknowledgements are batched into one frame.
-//! - [`MILLISECONDS`]: kinds with bit 0x40 encode expiry times in milliseconds and not in seconds, and their pongs
-//!   include the sender's wall clock.
-//! - [`CONTEXTS`]: a traced request is preceded by its trace context.
-//! - [`EVICTIONS`]: messages include eviction marks, witness records and the reason for a resend (see
-//!   [`Message::without_eviction_fields`]). Other peers refuse a report of popularity, and handed values.
-//! - [`PREFIX_FLUSHES`]: pongs and fetch replies include prefix flushes (see [`Message::without_prefix_fields`]). Other
-//!   peers refuse a request about them.
-//! - [`DIFFERENCES`]: the reply to a comparison names the keys that differ. Other peers learn only that some do.
-//! - [`SHORT_WRITES`]: the sender of a write may offer to store the entry itself. Other peers get no such offer.
-//! - [`TWO_WAY`]: the side that has accepted a link may send requests on it too, and then names its ring in its
-//!   preamble. The two directions have separate request ids. Other peers get requests only on links that they accept.
-//! - [`INVALIDATIONS`]: a comparison may request the receiver's invalidation log. Other peers get no log position.
-//! - [`KEYLESS_WITNESSES`]: the witness records of a page have no keys (see [`Message::without_keyless_witnesses`]).
-//! - [`PARTIAL_ENTRIES`]: a replicate request may omit the value (see [`encode_partial`]). Other peers get all of it.
+//!   in the [`Preamble`] announces each. A peer without the [`REQUIRED_FEATURES`] is refused.
+//! - Kinds with bit 0x40 have expiry times in milliseconds, and their pongs include the sender's wall clock. Nodes send
+//!   only these, but must decode [seconds](ExpiryFormat::Seconds) too.
+//!
+//! A body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments, a read's reply only above
+//! `limits::UNFRAGMENTED_READ_BYTES_MAX`. The side that has accepted a link may send requests on it too, and then names
+//! its ring in its preamble. The two directions have separate request ids.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -109,9 +92,7 @@ pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, Sen
 pub use self::header::{HEADER_BYTES, has_several_frames, is_for_requester};
 pub use self::partial::{PartialReplicate, decode_partial, encode_extended_partial, encode_partial};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS,
-    PARTIAL_ENTRIES, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash,
-    decode_preamble, encode_preamble, is_preamble,
+    PREAMBLE_BYTES_MAX, Preamble, PreambleError, REQUIRED_FEATURES, cluster_hash, decode_preamble, encode_preamble,
 };
 pub use self::read::{ReadReplyWriter, ReadRequestRef};
 pub use self::streams::{DecodedFrame, FrameDecoder, needs_decoder};
@@ -183,10 +164,6 @@ pub enum FrameError {
     /// A bincode body is malformed or exceeds its limit.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// An expiry is not a whole second, which [`ExpiryFormat::WholeSecondsOnly`] requires. Holds the size of the body,
-    /// without its large values if it needs fragments.
-    #[error("an item's expiry is not a whole second")]
-    Fraction(usize),
     /// A fragment violates the protocol.
     #[error("a fragment {0}")]
     Fragment(&'static str),
@@ -239,13 +216,13 @@ impl FromFrame for Message {
     }
 }
 
-/// Appends the message as one frame that every release understands. Fails only if the message exceeds a limit, and then
+/// Appends the message as one frame, with expiry times in seconds. Fails only if the message exceeds a limit, and then
 /// leaves `out` unchanged.
 pub fn encode(message: &Message, out: &mut BytesMut) -> Result<(), FrameError> {
     encode_unfragmented(message, ExpiryFormat::Seconds, out)
 }
 
-/// Like [`encode`], for a peer that supports `expiry_format`.
+/// Like [`encode`], with expiry times in `expiry_format`.
 pub fn encode_unfragmented(
     message: &Message,
     expiry_format: ExpiryFormat,
@@ -255,8 +232,7 @@ pub fn encode_unfragmented(
     let start = out.len();
     let frame = FrameHeader::begin(kind_for(kind, expiry_format), id, out);
     let mut writer = Writer::new(out).with_expiry_format(expiry_format);
-    let body = put_body(message, &mut writer).and_then(|()| writer.finish());
-    let result = body.and_then(|()| frame.end(out));
+    let result = put_body(message, &mut writer).and_then(|()| frame.end(out));
     if result.is_err() {
         out.truncate(start);
     }
@@ -277,8 +253,8 @@ pub fn encode_replicate(
 
 /// Appends the message as one frame if its body is at most [`UNFRAGMENTED_BYTES_MAX`]. Otherwise leaves `out` unchanged
 /// and returns the message, to be sent in fragments. A message with large values is returned too, even if it
-/// [fits one frame](FragmentedMessage::fits_one_frame), so that they are not copied. Fails, also without changing `out`, if the message exceeds a limit
-/// or `expiry_format` cannot express it.
+/// [fits one frame](FragmentedMessage::fits_one_frame), so that they are not copied. Fails, also without changing
+/// `out`, if the message exceeds a limit.
 pub fn encode_or_fragment(
     message: &Message,
     expiry_format: ExpiryFormat,
@@ -345,7 +321,7 @@ fn encode_or_fragment_body(
     let frame = FrameHeader::begin(kind, id, out);
     let mut external = Vec::new();
     let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(expiry_format);
-    let body = put(&mut writer).and_then(|()| writer.finish());
+    let body = put(&mut writer);
     if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
     }

@@ -1,5 +1,5 @@
 //! The request to store a [partial entry](crate::partial). Its reply is an acknowledgement, and `Busy` asks for the
-//! complete entry. Only peers with [`PARTIAL_ENTRIES`](super::PARTIAL_ENTRIES) get it.
+//! complete entry.
 //!
 //! ```text
 //! header  kind 0x60, or 0x61 if it is extended

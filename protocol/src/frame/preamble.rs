@@ -7,7 +7,7 @@
 //! header   kind 0x00, wire version: the sender's, request id 0
 //! magic    8 bytes
 //! features u64, cluster u64, generation u64, name: length u8 and bytes
-//! address  of the sender: 4 or 6, the IP address's bytes, port u16; 0.1.0 leaves it out
+//! address  of the sender: 4 or 6, the IP address's bytes, port u16
 //! ring     only after an address: flags u8 (1: has a ring, 2: has a predecessor), ring u64, predecessor u64
 //! ```
 
@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use super::FrameError;
 use super::WIRE_VERSION;
-use super::header::{FrameHeader, HEADER_BYTES, KIND_OFFSET, PREAMBLE_KIND, put_header};
+use super::header::{FrameHeader, HEADER_BYTES, PREAMBLE_KIND, put_header};
 use super::reader::Reader;
 use crate::key::Token;
 use crate::message::RequestId;
@@ -36,46 +36,14 @@ const _: () = assert!(HEADER_BYTES + FIXED_BYTES + NODE_NAME_BYTES_MAX + 128 <= 
 // A name's length is one byte on the wire.
 const _: () = assert!(NODE_NAME_BYTES_MAX <= u8::MAX as usize);
 
-/// Feature: the node accepts fragmented messages, and answers an incoming link with its own preamble first.
-pub const FRAGMENTS: u64 = 1;
-
-/// Feature: the node accepts several acknowledgements in one frame.
-pub const ACKNOWLEDGEMENTS: u64 = 1 << 1;
-
-/// Feature: the node accepts expiry times in milliseconds.
-pub const MILLISECONDS: u64 = 1 << 2;
-
-/// Feature: the node accepts a trace context before a request.
-pub const CONTEXTS: u64 = 1 << 3;
-
-/// Feature: it decodes eviction marks, witness records, the popularity of fetched items, and the reason for a resend.
-pub const EVICTIONS: u64 = 1 << 4;
-
-/// Feature: it decodes prefix flushes in pongs and fetch replies. Every node with it has [`EVICTIONS`] too.
-pub const PREFIX_FLUSHES: u64 = 1 << 8;
-
-/// Feature: it decodes a reply that names the keys of a comparison that differ. Every node with it has
-/// [`PREFIX_FLUSHES`] too.
-pub const DIFFERENCES: u64 = 1 << 10;
-
-/// Feature: it decodes a coordinator's offer to store a write itself. Every node with it has [`DIFFERENCES`] too.
-pub const SHORT_WRITES: u64 = 1 << 11;
-
-/// Feature: it serves requests on the links that it has dialled. Every node with it has [`SHORT_WRITES`] too.
-pub const TWO_WAY: u64 = 1 << 12;
-
-/// Feature: it decodes the log position of a comparison. Every node with it has [`SHORT_WRITES`] too.
-pub const INVALIDATIONS: u64 = 1 << 13;
-
-/// Feature: it decodes witness records without keys. Every node with it has [`INVALIDATIONS`] too.
-pub const KEYLESS_WITNESSES: u64 = 1 << 14;
-
-/// Feature: it decodes [partial entries](crate::partial). Every node with it has [`KEYLESS_WITNESSES`] too.
-pub const PARTIAL_ENTRIES: u64 = 1 << 15;
+/// The feature bits of release 0.6.0. A peer that lacks one is refused.
+///
+/// This node must announce them all, although it tests none by itself: 0.6.0 leaves fields out for a peer without them.
+pub const REQUIRED_FEATURES: u64 = 0x00ff_fd1f;
 
 const RING_BYTES: usize = 1 + 8 + 8;
 
-/// The first message on a link. The dialling side sends one, and gets one back if it supports [`FRAGMENTS`].
+/// The first message on a link. The dialling side sends one, and nothing else until it has got one back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Preamble {
     /// The sender's wire version.
@@ -88,9 +56,9 @@ pub struct Preamble {
     pub sender: NodeName,
     /// The sender's generation, as in [`crate::message::NodeStatus::generation`].
     pub generation: u64,
-    /// The sender's peer address, which distinguishes two processes with the same name. Release 0.1.0 omits it.
+    /// The sender's peer address, which distinguishes two processes with the same name.
     pub address: Option<SocketAddr>,
-    /// The sender's ring, sent only together with an address. Earlier releases omit it.
+    /// The sender's ring, sent only together with an address. The side that accepts a link names it to adopt the link.
     pub ring: Option<LinkRing>,
 }
 
@@ -108,25 +76,17 @@ pub enum PreambleError {
     /// The peer belongs to another cluster.
     #[error("{0} belongs to a cluster of another name")]
     Cluster(NodeName),
+    /// The peer lacks some of the [`REQUIRED_FEATURES`].
+    #[error("{0} runs a release before 0.6.0: upgrade all nodes to 0.6.0 first")]
+    OldRelease(NodeName),
 }
 
 impl Preamble {
-    /// Creates this node's preamble, with all features that this release supports.
+    /// Creates a preamble with the [`REQUIRED_FEATURES`].
     pub fn new(cluster_name: &str, sender: NodeName, generation: u64) -> Self {
         Self {
             wire_version: WIRE_VERSION,
-            features: FRAGMENTS
-                | ACKNOWLEDGEMENTS
-                | MILLISECONDS
-                | CONTEXTS
-                | EVICTIONS
-                | PREFIX_FLUSHES
-                | DIFFERENCES
-                | SHORT_WRITES
-                | TWO_WAY
-                | INVALIDATIONS
-                | KEYLESS_WITNESSES
-                | PARTIAL_ENTRIES,
+            features: REQUIRED_FEATURES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,
@@ -135,13 +95,22 @@ impl Preamble {
         }
     }
 
-    /// Checks that the sender has this node's wire version and belongs to the cluster `cluster_name`.
+    /// Checks that the sender has this node's wire version, belongs to the cluster `cluster_name`, and runs a release
+    /// that this one can work with.
     pub fn check(&self, cluster_name: &str) -> Result<(), PreambleError> {
+        self.check_hashed(cluster_hash(cluster_name))
+    }
+
+    /// Like [`Preamble::check`], with the [`cluster_hash`] of the name.
+    pub fn check_hashed(&self, cluster: u64) -> Result<(), PreambleError> {
         if self.wire_version != WIRE_VERSION {
             return Err(PreambleError::WireVersion { sender: self.sender.clone(), theirs: self.wire_version });
         }
-        if self.cluster != cluster_hash(cluster_name) {
+        if self.cluster != cluster {
             return Err(PreambleError::Cluster(self.sender.clone()));
+        }
+        if self.features & REQUIRED_FEATURES != REQUIRED_FEATURES {
+            return Err(PreambleError::OldRelease(self.sender.clone()));
         }
         Ok(())
     }
@@ -184,11 +153,6 @@ pub fn encode_preamble(preamble: &Preamble, out: &mut BytesMut) {
     let Some(LinkRing { ring, predecessor }) = preamble.ring else { return };
     out.put_u8(u8::from(ring.is_some()) | u8::from(predecessor.is_some()) << 1);
     [ring, predecessor].into_iter().for_each(|ring| out.put_u64_le(ring.map_or(0, |ring| ring.0)));
-}
-
-/// Whether the bytes begin with a preamble, or `None` if there are too few to decide.
-pub fn is_preamble(bytes: &[u8]) -> Option<bool> {
-    bytes.get(KIND_OFFSET).map(|kind| *kind == PREAMBLE_KIND)
 }
 
 /// Decodes and consumes a preamble from the front of `buffer`, or returns `None` if it is incomplete. After an error

@@ -1,7 +1,7 @@
 //! How nodes tell each other what belongs in their [feeds](crate::feed). They do so only while there is a reader.
 //!
 //! A replica cannot see from an entry whether a client has caused it: a tombstone may also follow from an eviction, or
-//! from a mirror. So the leader says it, in values of existing fields that are harmless to earlier releases:
+//! from a mirror. So the leader says it, in values of existing fields:
 //!
 //! | what | how |
 //! |---|---|
@@ -12,7 +12,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{HandedValue, Message, Mutation, ReplicateRef, Request, Resend};
+use super::{HandedValue, ReplicateRef, Request, Resend};
 use crate::feed::ChangeKind;
 use crate::key::{KEY_BYTES_MAX, Key};
 use crate::version::{Stamp, Version};
@@ -33,17 +33,6 @@ impl ReplicateRef<'_> {
         let stamp = self.entry.map_or(Stamp::ZERO, |entry| entry.version.stamp);
         let kinds = [ChangeKind::Write, ChangeKind::Delete, ChangeKind::Invalidate];
         kinds.into_iter().find(|kind| self.resend == Some(Resend::reporting(*kind, stamp)))
-    }
-}
-
-impl Message {
-    /// Whether the receiver's feed depends on a field that [`Message::without_eviction_fields`] removes.
-    pub fn concerns_feed(&self) -> bool {
-        match self {
-            Self::Request(_, Request::Replicate(replicate)) => ReplicateRef::from(replicate).reported().is_some(),
-            Self::Request(_, Request::Write(write)) => write.is_background && write.mutation != Mutation::Confirm,
-            Self::Request(..) | Self::Reply(..) => false,
-        }
     }
 }
 

@@ -80,7 +80,7 @@ pub enum Request {
     Fetch(FetchRequest),
     /// Like a fetch, but without the values that the sender already has. The reply is a fetch reply.
     Refetch(Box<RefetchRequest>),
-    /// A recovering replica's query that earlier releases do not support.
+    /// Requests the entries that a recovering replica lacks.
     Recovery(Box<RecoveryRequest>),
     /// Changes an item's expiry. Sent by a leader whose value is on disk. The reply is an acknowledgement.
     Touch(Box<TouchRequest>),
@@ -234,7 +234,7 @@ impl WriteRequest {
     /// replica leads.
     pub const PREFER_LEADER: u32 = 1 << 30;
 
-    /// The flags in `timeout_ms`. Only peers with [`PARTIAL_ENTRIES`](crate::frame::PARTIAL_ENTRIES) get them.
+    /// The flags in `timeout_ms`.
     pub const FLAGS: u32 = Self::WITHOUT_VALUE | Self::PREFER_LEADER;
 
     /// How long the sender will wait.
@@ -390,8 +390,7 @@ pub enum ControlReply {
     Refused(Refusal),
     /// To [`ControlRequest::Stats`]: names and counts; at most [`crate::limits::STATS_MAX`].
     Stats(Vec<(String, u64)>),
-    /// An interim reply: a large transfer for this request is making progress, and the final reply follows. Sent only
-    /// if items larger than [`crate::limits::FRAME_BYTES_MAX`] are allowed.
+    /// An interim reply: a large transfer for this request is making progress, and the final reply follows.
     Working,
     /// To [`RecoveryRequest::LastStop`].
     LastStop(Box<LastStop>),
@@ -430,12 +429,10 @@ pub struct NodeStatus {
     pub now: UnixMillis,
     /// Whether `now` is cluster time. A starting node uses its own clock until it has heard from others.
     pub is_cluster_time: bool,
-    /// The node's wall clock at the same moment. Sent only in pongs, to peers with the
-    /// [`MILLISECONDS`](crate::frame::MILLISECONDS) feature.
+    /// The node's wall clock at the same moment. Sent only in pongs.
     #[serde(skip)]
     pub wall: Option<UnixMillis>,
-    /// The digest of its table of prefix flushes. Sent only in pongs, between nodes with the
-    /// [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES) feature.
+    /// The digest of its table of prefix flushes. Sent only in pongs.
     #[serde(skip)]
     pub prefix_digest: Option<u64>,
     /// Its flush state.

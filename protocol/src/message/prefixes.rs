@@ -1,11 +1,10 @@
-//! The messages about prefix flushes, and the removal of such fields for peers of earlier releases.
+//! The messages about prefix flushes.
 //!
 //! A prefix flush invalidates the keys with a prefix that were written up to a stamp (a logical time). Each node keeps
 //! a table of these flushes, and one request and its reply merge the tables of two nodes.
 
 use serde::{Deserialize, Serialize};
 
-use super::{ControlReply, FetchReply, Message, NodeStatus, Reply};
 use crate::flush::FlushState;
 use crate::prefix_flush::PrefixTable;
 use crate::version::{Slot, Stamp};
@@ -28,23 +27,6 @@ pub struct PrefixReply {
     pub flush: FlushState,
     /// The highest stamp that the node has made or seen.
     pub latest: Stamp,
-    /// The members that have answered a ping of the node, and whether each supports prefix flushes.
+    /// Every member with `true`. Release 0.6.0 refuses a prefix flush if a member that is down is not listed so.
     pub support: Vec<(Slot, bool)>,
-}
-
-impl Message {
-    /// The message for a peer without [`PREFIX_FLUSHES`](crate::frame::PREFIX_FLUSHES), if that differs from this one.
-    #[cold]
-    pub fn without_prefix_fields(&self) -> Option<Self> {
-        match self {
-            Self::Reply(id, Reply::Control(ControlReply::Pong(status))) if status.prefix_digest.is_some() => {
-                let status = NodeStatus { prefix_digest: None, ..status.clone() };
-                Some(Self::Reply(*id, Reply::Control(ControlReply::Pong(status))))
-            }
-            Self::Reply(id, Reply::Fetch(page)) if page.prefixes.is_some() => {
-                Some(Self::Reply(*id, Reply::Fetch(FetchReply { prefixes: None, ..page.clone() })))
-            }
-            Self::Request(..) | Self::Reply(..) => None,
-        }
-    }
 }

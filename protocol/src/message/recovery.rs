@@ -6,8 +6,7 @@
 //! those buckets. The answer is a page with the other entries. Pages are in the order of tokens, the 64-bit hashes of
 //! the keys. An *eviction mark* bounds the versions that a replica has evicted.
 //!
-//! "The sender" is always the recovering replica. A node of an earlier release refuses these requests, and is then sent
-//! plain fetches.
+//! "The sender" is always the recovering replica.
 
 use serde::{Deserialize, Serialize};
 

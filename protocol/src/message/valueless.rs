@@ -1,7 +1,7 @@
 //! Requests that avoid transferring values. Nodes that keep values on disk send them.
 //!
 //! A refetch copies partitions like a fetch, but leaves out the values that the sender has. A touch replicates a new
-//! expiry without the item's value. Earlier releases refuse both, and are then sent a fetch or the complete entry.
+//! expiry without the item's value.
 
 use serde::{Deserialize, Serialize};
 

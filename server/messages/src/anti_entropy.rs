@@ -51,7 +51,6 @@ pub struct DigestQuery {
 pub enum DigestKind {
     /// The entries that the copy holds.
     Contents,
-    /// All entries that it has ever stored. This query follows the one for the same partition's contents. The answer of
-    /// a peer without [`Features::HISTORIES`](crate::Features::HISTORIES) means nothing.
+    /// All entries that it has ever stored. This query follows the one for the same partition's contents.
     History,
 }

@@ -6,8 +6,8 @@
 //! | module | job |
 //! |---|---|
 //! | `message`, `write`, `lineage`, `links`, `runs`, `anti_entropy`, `status` | the messages |
-//! | `features` | what a peer supports, and what each release does |
-//! | `compat` | converts to and from the published types, and leaves out what an older peer cannot decode |
+//! | `features` | what a peer supports |
+//! | `compat` | converts to and from the published types |
 //! | [`wire`] | messages to frames and back, for the server and the simulator |
 //!
 //! It must not know sockets, clocks, or what a node does about a message.
@@ -25,8 +25,7 @@ pub mod wire;
 mod write;
 
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
-pub use self::compat::may_report_progress;
-pub use self::features::{Features, RELEASES};
+pub use self::features::Features;
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};
 pub use self::message::{Message, ReadKeys, ReadRequest, ReadResults, Reply, Request};

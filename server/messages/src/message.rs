@@ -10,18 +10,17 @@ use memring_protocol::message::{
 };
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
-use memring_protocol::ring_message::RingMessage;
 use memring_protocol::version::{Slot, Stamp, Version};
 use smallvec::SmallVec;
 
-use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
+use crate::anti_entropy::AntiEntropyRequest;
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::links::{LinkReport, PreVote};
 use crate::refounding::{AbsenceTimeouts, Refounding};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
-use crate::write::{Mutations, PartialEntry, Replicate, WriteRequest};
+use crate::write::{PartialEntry, Replicate, WriteRequest};
 
 /// The keys of a read. A single one needs no allocation.
 pub type ReadKeys = SmallVec<[Key; 1]>;
@@ -63,7 +62,7 @@ pub enum Request {
     Refound(Box<Refounding>),
     /// Asks how long the receiver waits for an absent member.
     Timeouts,
-    /// Requests what the receiver knows about earlier runs. An older peer is asked only how it last stopped.
+    /// Requests what the receiver knows about earlier runs.
     LastRun(Box<RunQuery>),
     /// Requests the receiver's flushes. Answered by a page without entries.
     FlushState(Epoch),
@@ -160,32 +159,32 @@ impl From<WriteReply> for Reply {
 }
 
 impl Request {
-    /// What a peer must support to act on this request. Any other peer refuses or ignores it, and keeps the link.
+    /// What a peer must support to act on this request. Any other peer refuses it, and keeps the link.
     pub fn required_features(&self) -> Features {
         match self {
-            Self::Write(WriteRequest { mutations: Mutations::Batch(_), .. }) => Features::BATCHES,
-            Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
-            Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
-            Self::Lineage(_) => Features::WRITE_IDS,
-            Self::Links(..) | Self::PreVote(_) => Features::PARTIAL_FAILURES,
-            Self::Partial(_) | Self::Refetch(_) => Features::DISKS,
-            Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
-            Self::Refound(_) | Self::Timeouts => Features::REFOUNDINGS,
-            Self::Prefixes(_) => Features::PREFIX_FLUSHES,
-            Self::LogFlush(_) => Features::NOTICES,
-            Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,
-            Self::Estimate(_) | Self::Explain(_) => Features::REPORTS,
-            Self::AntiEntropy(request) => match request.query {
-                AntiEntropyQuery::EvictionNotices(_) => Features::NOTICES,
-                _ => Features::NONE,
-            },
-            Self::Control(request) => match request {
-                ControlRequest::Ring {
-                    message: RingMessage::CancelVote { .. } | RingMessage::WantsReplicas { .. },
-                    ..
-                } => Features::RING_VOTES,
-                _ => Features::NONE,
-            },
+            Self::Read(_)
+            | Self::Compare(_)
+            | Self::Write(_)
+            | Self::Replicate(_)
+            | Self::Partial(_)
+            | Self::Lineage(_)
+            | Self::Fetch(_)
+            | Self::Refetch(_)
+            | Self::Recovery(_)
+            | Self::Refound(_)
+            | Self::Timeouts
+            | Self::LastRun(_)
+            | Self::FlushState(_)
+            | Self::Prefixes(_)
+            | Self::LogFlush(_)
+            | Self::AntiEntropy(_)
+            | Self::Links(..)
+            | Self::PreVote(_)
+            | Self::Popular(_)
+            | Self::Values(_)
+            | Self::Estimate(_)
+            | Self::Explain(_)
+            | Self::Control(_) => Features::V0_6,
         }
     }
 }

@@ -9,7 +9,7 @@ pub struct StatsReply {
     pub counts: Vec<(String, u64)>,
     /// The node list that the node last gave a client, if any.
     pub node_list: Option<ListVersion>,
-    /// Gossip names only one of these ports. `None` from releases before 0.3.0.
+    /// Gossip names only one of these ports.
     pub client_ports: Option<ClientPorts>,
 }
 

@@ -72,6 +72,9 @@ pub trait Machine: 'static {
     /// Reports the preamble of a peer that this thread has dialled.
     fn on_peer_features(&mut self, _peer: SocketAddr, _name: &NodeName, _features: Features) {}
 
+    /// Reports that a peer which this thread has dialled runs a release that is too old. Its link is lost.
+    fn on_old_release(&mut self, _now: Now, _peer: SocketAddr, _name: &NodeName, _fx: &mut Vec<Effect>) {}
+
     fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, fx: &mut Vec<Effect>);
     fn on_timer(&mut self, now: Now, fx: &mut Vec<Effect>);
     fn next_deadline(&self) -> Option<Mono>;
@@ -178,6 +181,10 @@ impl Machine for Worker {
 impl Machine for Control {
     fn on_peer_features(&mut self, peer: SocketAddr, name: &NodeName, features: Features) {
         Self::on_peer_features(self, peer, name, features);
+    }
+
+    fn on_old_release(&mut self, now: Now, peer: SocketAddr, name: &NodeName, fx: &mut Vec<Effect>) {
+        Self::on_old_release(self, now, peer, name, fx);
     }
 
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>) {

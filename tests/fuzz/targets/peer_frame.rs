@@ -6,7 +6,7 @@ mod round_trip;
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
-use memring_messages::{Features, wire};
+use memring_messages::wire;
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
     ReadRequestRef, WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble,
@@ -43,7 +43,7 @@ fn check_meaning(bytes: &[u8]) {
 
     let resend = |message| {
         let mut frame = BytesMut::new();
-        let is_one_frame = matches!(wire::encode(message, Features::CURRENT, &mut frame), Ok(None));
+        let is_one_frame = matches!(wire::encode(message, &mut frame), Ok(None));
         is_one_frame.then(|| wire::decode(&mut frame).expect("it is valid").expect("it is complete"))
     };
 

@@ -82,6 +82,11 @@ impl Membership {
         self.merges.started_at = started_at;
     }
 
+    /// When this node began to gossip.
+    pub fn started_at(&self) -> Mono {
+        self.merges.started_at
+    }
+
     /// Sets the ring config that this node has adopted. Call it whenever that may have changed.
     pub fn follow_ring(&mut self, config: Option<&Arc<RingConfig>>) {
         self.identity.follow_config(config);

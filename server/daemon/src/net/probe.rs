@@ -34,6 +34,8 @@ pub(crate) enum ProbeResult {
     OtherCluster(Option<(NodeName, String)>),
     /// A node with another version of the wire protocol.
     OtherVersion(PreambleError),
+    /// A node of this cluster whose release is too old.
+    OldRelease(NodeName),
     /// A text protocol, as on the client port of memcached or memring.
     Memcached,
     /// An HTTP server, such as an admin port.
@@ -113,6 +115,7 @@ fn classify(response: &[u8], cluster: &str) -> Option<ProbeResult> {
     match preamble.check(cluster) {
         Ok(()) => Some(ProbeResult::Node(preamble.sender, preamble.generation)),
         Err(error @ PreambleError::WireVersion { .. }) => Some(ProbeResult::OtherVersion(error)),
+        Err(PreambleError::OldRelease(node)) => Some(ProbeResult::OldRelease(node)),
         // The name of its cluster follows the preamble.
         Err(PreambleError::Cluster(_)) => match frame::decode(&mut response) {
             Ok(None) => None,

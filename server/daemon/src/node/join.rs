@@ -18,6 +18,7 @@ use memring_cluster::now::Mono;
 use memring_config::{Config, JoinTarget};
 use memring_engine::report::cluster_view;
 use memring_engine::state::Shared;
+use memring_protocol::frame::PreambleError;
 use memring_protocol::ring::NodeName;
 use memring_server::node::control::ControlLoop;
 use memring_server::peer::link::handshake::preamble;
@@ -285,6 +286,10 @@ impl Joiner {
                 // The node may have just started, so give its gossip time to arrive.
                 tokio::time::sleep(ANSWER_TIME).await;
             }
+            if let ProbeResult::OldRelease(node) = &result {
+                // The gossip of the oldest releases is ignored, so no link may ever be dialled to this node.
+                self.thread.call(|control, now, fx| control.on_old_release(now, address, node, fx));
+            }
             match self.interpret(&named(address), result) {
                 Diagnosis::Healthy => return Diagnosis::Healthy,
                 diagnosis if matches!(verdict, Diagnosis::Own) => verdict = diagnosis,
@@ -334,6 +339,7 @@ impl Joiner {
                 )
             }
             ProbeResult::OtherVersion(error) => format!("{at} runs another version: {error}"),
+            ProbeResult::OldRelease(node) => format!("at {at}, {}", PreambleError::OldRelease(node)),
             ProbeResult::Memcached => format!("{at} is a client port: --join needs the peer port, 11212 by default"),
             ProbeResult::Http => format!("{at} is an HTTP port: --join needs the peer port, 11212 by default"),
             ProbeResult::Unknown => format!("{at} is not a memring node"),

@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use memring_engine::state::{Admission, PeerAddresses, Shared};
-use memring_protocol::frame::Preamble;
+use memring_protocol::frame::{Preamble, PreambleError};
 use memring_server::limits::connections::Connections;
 use memring_server::net::listener::ClientListener;
 use memring_server::net::reactor::RawStream;
 use memring_server::node::control::ControlLoop;
-use memring_server::peer::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, send_refusal};
+use memring_server::peer::link::handshake::{
+    HandshakeError, PEER_LINKS_MAX, first_byte, handshake, refusal, send_refusal,
+};
 use memring_server::peer::link::{self, CONTROL_LINK, Caller};
 use memring_server::runtime::clock::Clock;
 use memring_server::security::handshakes::{TlsAcceptor, has_hung_up};
@@ -173,6 +175,8 @@ async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: 
     };
     let (preamble, input) = match result {
         Ok(result) => result,
+        // It keeps dialling, so it is logged only once in a while.
+        Err(HandshakeError::Refused(why @ PreambleError::OldRelease(_))) => return refuse(&acceptor, from, &why),
         Err(error) => {
             tracing::warn!(?from, %error, "refused a peer connection");
             if let PeerStream::Plain(stream) = &mut stream {

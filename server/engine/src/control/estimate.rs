@@ -4,15 +4,14 @@
 //! has not refused. Every node sends it its samples. It sends the estimate and the sample rate to all members, so each
 //! can answer for the cluster. While nodes disagree about who is up, two may simulate, and their curves are less exact.
 //!
-//! A member refuses if its estimate is switched off. Its clients' requests are then not part of the estimate, nor are
-//! those of a member without [`Features::REPORTS`].
+//! A member refuses if its estimate is switched off. Its clients' requests are then not part of the estimate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
 use memring_cluster::now::{Mono, Now};
-use memring_messages::{Features, Reply, Request};
+use memring_messages::{Reply, Request};
 use memring_protocol::estimate::{Estimate, EstimateMessage, ReadCounts, Sample, SampleBatch};
 use memring_protocol::key::Token;
 use memring_protocol::limits::SAMPLES_MAX;
@@ -165,7 +164,6 @@ impl Estimator {
             .iter()
             .filter(move |member| topology.is_up(member.slot) && !has_refused(member))
             .map(|member| member.slot)
-            .filter(|slot| !self.shared.features.lacks(topology, *slot, Features::REPORTS))
     }
 
     fn simulating_member(&self, topology: &Topology) -> Option<Slot> {

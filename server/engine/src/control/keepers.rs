@@ -8,7 +8,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_cluster::membership::Membership;
 use memring_cluster::now::{Mono, Now};
-use memring_messages::{Features, Request};
+use memring_messages::Request;
 use memring_protocol::entry::Body;
 use memring_protocol::key::{KEY_BYTES_MAX, Partition, Token};
 use memring_protocol::limits::{FETCH_PARTITIONS_MAX, FETCH_REPLY_BYTES};
@@ -123,8 +123,6 @@ impl Keepers {
         left.is_some()
     }
 
-    /// Returns no members while one lacks [`Features::EVICTIONS`]: it would take a witness record for a missing key,
-    /// and does not prove versions as a leader.
     fn other_members(
         &mut self,
         shared: &Shared,
@@ -134,9 +132,6 @@ impl Keepers {
     ) -> OtherMembers {
         let mut others = OtherMembers::default();
         let were_complete = std::mem::take(&mut self.were_complete);
-        if shared.features.of_members(topology, Features::EVICTIONS).iter().any(|(_, is_supported)| !is_supported) {
-            return others;
-        }
 
         let stopping = membership.stopping();
         for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {

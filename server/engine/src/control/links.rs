@@ -168,7 +168,7 @@ impl LinkExchange {
             let report = self.report_for(topology, slot);
             if exchange.is_due(now.mono, &report, delay)
                 && self.shared.peers.can_answer(topology, slot)
-                && self.shared.features.supports(topology, slot, Features::PARTIAL_FAILURES) == Some(true)
+                && self.shared.features.supports(topology, slot, Features::V0_6) == Some(true)
             {
                 due.push((slot, report));
             }

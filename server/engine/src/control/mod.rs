@@ -28,6 +28,7 @@ mod leader_transfer;
 mod links;
 mod merge;
 mod node_clock;
+mod old_release;
 mod operator;
 mod peers;
 mod popularity;

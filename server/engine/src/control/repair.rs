@@ -14,7 +14,7 @@ use std::sync::Arc;
 use litemap::LiteMap;
 use memring_cluster::now::Now;
 use memring_cluster::repair::{RepairQuery, RepairScheduler, ReplicaPair};
-use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery, Features, Request};
+use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
 use memring_protocol::message::{AntiEntropyReply, AntiEntropyResult};
@@ -187,11 +187,10 @@ impl AntiEntropy {
 
         match (pending, result) {
             (PendingQuery::Digests(queries), AntiEntropyResult::Digests(digests)) => {
-                let has_histories = !self.shared.features.lacks(&self.shared.topology(), from, Features::HISTORIES);
                 let mut results = queries.into_iter().zip(digests).peekable();
                 while let Some((DigestQuery { partition, .. }, theirs)) = results.next() {
                     let history = results.next_if(|(next, _)| next.kind == DigestKind::History);
-                    let history = history.and_then(|(_, history)| history.ok()).filter(|_| has_histories);
+                    let history = history.and_then(|(_, history)| history.ok());
 
                     let mine = store.replication().digests(partition);
                     let offset = history.map(|history| mine.history.wrapping_sub(history.digest));

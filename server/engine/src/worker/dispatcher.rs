@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use memring_messages::{Message, Reply, WriteSource, may_report_progress};
+use memring_messages::{Message, Reply, WriteSource};
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, ControlReply, Mutation, Refusal};
@@ -274,7 +274,7 @@ impl Dispatcher {
                 }
             }
             WriteOrigin::Remote(link, request) => {
-                if progress.must_notify && may_report_progress(ctx.shared.settings().store.item_bytes_max) {
+                if progress.must_notify {
                     let working = Message::Reply(request, Reply::Control(ControlReply::Working));
                     ctx.effects.push(Effect::Answer(link, working));
                 }

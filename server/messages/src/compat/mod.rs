@@ -1,9 +1,6 @@
-//! Converts between this crate's messages and the published ones, whose frames the releases understand.
+//! Converts between this crate's messages and the published ones, which have the codec.
 //!
-//! Which form of a message a release needs is decided here. Other code asks only whether a peer has a
-//! [feature](crate::Features), and does without it otherwise. Gossip and files have versions of their own.
-//!
-//! Up to 0.3.0, some messages were sent as unusual values of older ones, and their bytes must stay as they are:
+//! Some messages travel as unusual values of others. Release 0.6.0 knows no other form, so their bytes must stay:
 //!
 //! | message | its published form |
 //! |---|---|
@@ -22,8 +19,6 @@
 //! Do not add to this table: a new message gets a kind of frame and a feature bit of its own.
 
 mod anti_entropy;
-mod downgrade;
-mod frames;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -31,18 +26,13 @@ pub(crate) mod write;
 
 use memring_protocol::frame::{FrameError, FromFrame, OutgoingRead};
 use memring_protocol::message::{
-    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, ReadResult, RecoveryRequest,
-    Reply as OldReply, Request as OldRequest, RequestId,
+    self as published, ControlReply, FetchRequest, FlushNotice, ReadMode, ReadResult, Reply as OldReply,
+    Request as OldRequest, RequestId,
 };
 
-pub(crate) use self::frames::{encode_oldest_form, encode_published};
-pub use self::frames::{may_report_progress, needs_features};
 use crate::message::{Message, ReadRequest, ReadResults, Reply, Request};
 
-/// Marks a `Prepare` as an offer to lead. The rounds of real ballots follow the clock.
-const OFFER_ROUND: u64 = 1;
-
-/// Passes the form that release 0.3.0 understands to `then`. Returning it would copy the largest variant every time.
+/// Passes the published form to `then`. Returning it would copy the largest variant every time.
 #[inline(always)]
 pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::Message) -> T) -> T {
     match message {
@@ -57,7 +47,6 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Fetch(fetch) => with_id(OldRequest::Fetch(fetch)),
                 Request::Refetch(refetch) => with_id(OldRequest::Refetch(refetch)),
                 Request::Recovery(request) => with_id(OldRequest::Recovery(request)),
-                Request::LastRun(_) => with_id(OldRequest::Recovery(Box::new(RecoveryRequest::LastStop))),
                 Request::FlushState(epoch) => with_id(OldRequest::Fetch(FetchRequest { epoch, ranges: Vec::new() })),
                 Request::Prefixes(request) => with_id(OldRequest::Prefixes(request)),
                 Request::LogFlush(notice) => with_id(notice.to_request()),
@@ -68,6 +57,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Explain(key) => with_id(OldRequest::Explain(key)),
                 Request::Control(request) => with_id(OldRequest::Control(request)),
                 Request::Lineage(_)
+                | Request::LastRun(_)
                 | Request::Links(..)
                 | Request::PreVote(_)
                 | Request::Refound(_)
@@ -107,7 +97,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
     }
 }
 
-/// Returns what a message of any release means.
+/// Returns what a published message means.
 pub(crate) fn from_published(message: published::Message) -> Message {
     match message {
         published::Message::Request(id, request) => Message::request(id, request),
@@ -137,7 +127,7 @@ impl FromFrame for Message {
             }
             OldRequest::Estimate(message) => with_id(Request::Estimate(message)),
             OldRequest::Explain(key) => with_id(Request::Explain(key)),
-            OldRequest::Control(request) => with_id(interpret_control(request)),
+            OldRequest::Control(request) => with_id(Request::Control(request)),
         }
     }
 
@@ -195,14 +185,4 @@ pub(crate) fn interpret_read(read: published::ReadRequest) -> ReadRequest {
         is_last_resort: false,
         keys: keys.into(),
     }
-}
-
-/// Only 0.3.0 offers to lead for a slow node, and it ignores the reply. The offer must not be taken for a proposal.
-fn interpret_control(mut request: ControlRequest) -> Request {
-    if let ControlRequest::Prepare { proposals, .. } = &mut request
-        && matches!(proposals[..], [(_, ballot)] if ballot.round() == OFFER_ROUND)
-    {
-        proposals.clear();
-    }
-    Request::Control(request)
 }

@@ -1,20 +1,18 @@
-//! Each message has the form in which release 0.3.0 sends it, and older peers get only what they can decode.
+//! The published form of each message that travels as an unusual value of another.
 
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::feed::{ChangeKind, Note, Position, Topic};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::message::{
-    AntiEntropyQuery as OldQuery, CompareRequest, HandedValue, KeyVersions, LogPosition, Mutation, RemoveMutation,
-    Resend, VersionList, Watermark,
+    AntiEntropyQuery as OldQuery, HandedValue, Mutation, RemoveMutation, Resend, VersionList, Watermark,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use super::downgrade::downgrade;
 use super::*;
 use crate::{
-    AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,
-    ListVersion, Mutations, Replicate, StatsReply, TermRange, WriteId, WriteRequest, WriteSource,
+    AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, FeedAnnouncement, ListVersion,
+    Mutations, Replicate, StatsReply, TermRange, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -73,12 +71,6 @@ fn rows(rows: &[(&str, u64)]) -> published::Message {
     published::Message::Reply(ID, OldReply::Control(ControlReply::Stats(rows)))
 }
 
-fn as_received_by(peer: Features, message: Message) -> Message {
-    let mut published = to_published(message);
-    downgrade(&mut published, peer);
-    from_published(published)
-}
-
 #[test]
 fn the_options_of_a_write_keep_their_bits() {
     let OldRequest::Write(write) = published_request(Request::Write(mirrors_delete())) else { panic!() };
@@ -128,11 +120,7 @@ fn messages_for_the_feed_keep_their_forms() {
 }
 
 #[test]
-fn offers_and_queries_for_flushes_keep_their_forms() {
-    let prepare = |proposals| ControlRequest::Prepare { epoch: EPOCH, proposals };
-    let offer = OldRequest::Control(prepare(vec![(partition(), Ballot(1 << 10 | 2))]));
-    assert_eq!(Message::request(ID, offer), Message::Request(ID, Request::Control(prepare(Vec::new()))));
-
+fn a_query_for_flushes_keeps_its_form() {
     let fetch = FetchRequest { epoch: EPOCH, ranges: Vec::new() };
     assert_eq!(published_request(Request::FlushState(EPOCH)), OldRequest::Fetch(fetch));
 }
@@ -187,33 +175,4 @@ fn what_no_client_could_read_is_no_version() {
         assert_eq!(list_in(&counts(version)), None, "{version}");
     }
     assert_eq!(list_in(&[("uptime", 3)]), None);
-}
-
-#[test]
-fn an_older_peer_gets_only_the_options_of_a_write_that_it_knows() {
-    let message = |write| Message::Request(ID, Request::Write(write));
-    let without_flags = WriteRequest { wants_value: true, prefers_leader: false, ..mirrors_delete() };
-    let plain = WriteRequest { offered_by: None, source: WriteSource::Client, ..without_flags.clone() };
-
-    assert_eq!(as_received_by(Features::V0_2_DECEMBER_29, message(mirrors_delete())), message(without_flags));
-    assert_eq!(as_received_by(Features::V0_2_DECEMBER_26, message(mirrors_delete())), message(plain));
-}
-
-#[test]
-fn an_older_peer_gets_no_log_position() {
-    let request = |since| {
-        let versions = KeyVersions::with_key_buffer("".into(), 0);
-        Message::Request(ID, Request::Compare(CompareRequest { epoch: EPOCH, is_access: true, since, versions }))
-    };
-    for peer in [Features::NONE, Features(Features::INVALIDATIONS.0 - 1)] {
-        assert_eq!(as_received_by(peer, request(Some(LogPosition::default()))), request(None));
-    }
-}
-
-#[test]
-fn an_older_peer_learns_only_that_a_comparison_differs() {
-    let reply = |reply| Message::Reply(ID, reply);
-    for peer in [Features::NONE, Features::FRAGMENTS.with(Features::EVICTIONS).with(Features::PREFIX_FLUSHES)] {
-        assert_eq!(as_received_by(peer, reply(Reply::Differences(vec![3]))), reply(Reply::Compare(false)));
-    }
 }

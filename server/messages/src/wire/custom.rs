@@ -8,7 +8,6 @@ use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::{ReadMode, RequestId};
 
 use super::batch;
-use crate::features::Features;
 use crate::message::{Message, ReadRequest, Reply, Request};
 use crate::write::{Mutations, WriteRequest};
 
@@ -33,15 +32,13 @@ const TIMEOUTS_REPLY: u8 = 0xb8;
 /// It has the body and the reply of a batch.
 const VALUELESS_BATCH_REQUEST: u8 = 0x39;
 
-/// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
+/// Appends the message's frame. Returns `None` for a message that has a published form.
 #[inline(always)]
-pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> Option<Result<(), FrameError>> {
+pub(super) fn encode(message: &Message, out: &mut BytesMut) -> Option<Result<(), FrameError>> {
     match message {
         Message::Request(id, Request::Lineage(query)) => Some(encode_custom(LINEAGE_REQUEST, *id, query, out)),
         Message::Reply(id, Reply::Lineage(records)) => Some(encode_custom(LINEAGE_REPLY, *id, records, out)),
-        Message::Request(id, Request::LastRun(query)) if peer.supports(Features::RUN_REPORTS) => {
-            Some(encode_custom(LAST_RUN_REQUEST, *id, query, out))
-        }
+        Message::Request(id, Request::LastRun(query)) => Some(encode_custom(LAST_RUN_REQUEST, *id, query, out)),
         Message::Reply(id, Reply::LastRun(report)) => Some(encode_custom(LAST_RUN_REPLY, *id, report, out)),
         Message::Request(id, Request::Links(sender, report)) => {
             Some(encode_custom(LINKS_REQUEST, *id, &(sender, report), out))
@@ -49,14 +46,9 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
         Message::Reply(id, Reply::Links(report)) => Some(encode_custom(LINKS_REPLY, *id, report, out)),
         Message::Request(id, Request::PreVote(vote)) => Some(encode_custom(PRE_VOTE_REQUEST, *id, vote, out)),
         Message::Reply(id, Reply::PreVote(hears)) => Some(encode_custom(PRE_VOTE_REPLY, *id, hears, out)),
-        Message::Request(id, Request::Read(read))
-            if read.is_last_resort && peer.supports(Features::PARTIAL_FAILURES) =>
-        {
-            Some(encode_last_resort(*id, read, out))
-        }
+        Message::Request(id, Request::Read(read)) if read.is_last_resort => Some(encode_last_resort(*id, read, out)),
         Message::Request(id, Request::Write(write @ WriteRequest { mutations: Mutations::Batch(_), .. })) => {
-            let omits_value = !write.wants_value && peer.supports(Features::VALUELESS_BATCHES);
-            let kind = if omits_value { VALUELESS_BATCH_REQUEST } else { BATCH_REQUEST };
+            let kind = if write.wants_value { BATCH_REQUEST } else { VALUELESS_BATCH_REQUEST };
             Some(batch::encode_request(kind, *id, write, out))
         }
         Message::Reply(id, Reply::Batch(outcomes)) => Some(batch::encode_reply(BATCH_REPLY, *id, outcomes, out)),

@@ -1,9 +1,8 @@
-//! The fields that published messages have gained, as the numbers of an [`Extension`]. Only peers with
-//! [`Features::WRITE_IDS`] get them.
+//! The fields that published messages have gained, as the numbers of an [`Extension`].
 //!
 //! ```text
 //! write    id; for a retry also 1, or 2 and the ballot and the stamp of the short write
-//!          at level one, with `Features::ATTEMPT_STAMPS`: the stamp; 3, or 4 if it is renewed; a ballot
+//!          at level one: the stamp; 3, or 4 if it is renewed; a ballot
 //! lineage  id, stamp of the parent, 1 if that is exact or else 0
 //! ```
 
@@ -11,7 +10,6 @@ use memring_protocol::frame::Extension;
 use memring_protocol::message::WriteReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-use crate::features::Features;
 use crate::lineage::{Lineage, Parent, Retry, WriteId};
 use crate::message::{Message, Reply, Request};
 use crate::write::{AttemptStamp, WriteRequest};
@@ -23,19 +21,19 @@ const STAMPED: u64 = 3;
 const RENEWED: u64 = 4;
 
 #[inline(always)]
-pub(super) fn of_message(message: &Message, peer: Features) -> Extension {
+pub(super) fn of_message(message: &Message) -> Extension {
     match message {
-        Message::Request(_, Request::Write(write)) => of_write(write, peer),
-        Message::Request(_, Request::Replicate(replicate)) => of_lineage(replicate.lineage, peer),
-        Message::Request(_, Request::Partial(partial)) => of_lineage(partial.lineage, peer),
-        Message::Reply(_, Reply::Ordered(_, lineage)) => of_lineage(Some(*lineage), peer),
+        Message::Request(_, Request::Write(write)) => of_write(write),
+        Message::Request(_, Request::Replicate(replicate)) => of_lineage(replicate.lineage),
+        Message::Request(_, Request::Partial(partial)) => of_lineage(partial.lineage),
+        Message::Reply(_, Reply::Ordered(_, lineage)) => of_lineage(Some(*lineage)),
         _ => Extension::NONE,
     }
 }
 
 #[inline(always)]
-pub(super) fn of_lineage(lineage: Option<Lineage>, peer: Features) -> Extension {
-    match lineage.filter(|_| peer.supports(Features::WRITE_IDS)) {
+pub(super) fn of_lineage(lineage: Option<Lineage>) -> Extension {
+    match lineage {
         Some(Lineage { write: WriteId(id), parent: Parent::Exactly(stamp) }) => Extension::new([id.0, stamp.0, 1]),
         Some(Lineage { write: WriteId(id), parent: Parent::AtMost(stamp) }) => Extension::new([id.0, stamp.0, 0]),
         None => Extension::NONE,
@@ -69,13 +67,11 @@ pub(super) fn to_lineage(extension: &Extension) -> Option<Lineage> {
 }
 
 #[inline(always)]
-fn of_write(write: &WriteRequest, peer: Features) -> Extension {
-    if let Some(AttemptStamp { stamp, ballot, is_renewed }) =
-        write.stamp.filter(|_| peer.supports(Features::ATTEMPT_STAMPS))
-    {
+fn of_write(write: &WriteRequest) -> Extension {
+    if let Some(AttemptStamp { stamp, ballot, is_renewed }) = write.stamp {
         return Extension::new([stamp.0, if is_renewed { RENEWED } else { STAMPED }, ballot.0]);
     }
-    if write.id == WriteId::NONE || !peer.supports(Features::WRITE_IDS) {
+    if write.id == WriteId::NONE {
         return Extension::NONE;
     }
 

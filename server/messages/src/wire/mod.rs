@@ -1,4 +1,4 @@
-//! Encodes messages for a peer with given features, and decodes what any release sends.
+//! Encodes and decodes messages. Every peer gets the same bytes, which `tests/pinned/` has for release 0.6.0.
 
 mod batch;
 mod custom;
@@ -13,12 +13,8 @@ use memring_protocol::frame::{
 use memring_protocol::message::{self as published, RequestId, WriteReply};
 use memring_protocol::partial::Omission;
 
-pub use crate::compat::needs_features;
 use crate::compat::write::{interpret_borrowed, publish, publish_borrowed};
-use crate::compat::{
-    encode_oldest_form, encode_published, from_published, interpret_read, publish_read, with_published,
-};
-use crate::features::Features;
+use crate::compat::{from_published, interpret_read, publish_read, with_published};
 use crate::message::{Message, Reply, Request};
 use crate::write::{PartialReplicate, Replicate, ReplicateRef};
 
@@ -38,22 +34,18 @@ pub enum BorrowedMessage<'a> {
     Acknowledgements(Acknowledgements<'a>),
 }
 
-/// Encodes a message in the form that the peer understands.
+/// Encodes a message.
 #[inline]
-pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
-    match encode_directly(&message, peer, out) {
+pub fn encode(message: Message, out: &mut BytesMut) -> Encoded {
+    match encode_directly(&message, out) {
         Some(encoded) => encoded,
-        None => encode_converted(message, peer, out),
+        None => encode_converted(message, out),
     }
 }
 
-/// Encodes a read, a write or its reply from where it lies. Returns `None` for other messages, and for an older peer.
-fn encode_directly(message: &Message, peer: Features, out: &mut BytesMut) -> Option<Encoded> {
-    if !peer.takes_entries_unchanged() {
-        return None;
-    }
-
-    let extension = || with_key_tokens(extended::of_message(message, peer), peer);
+/// Encodes a read, a write or its reply from where it lies. Returns `None` for other messages.
+fn encode_directly(message: &Message, out: &mut BytesMut) -> Option<Encoded> {
+    let extension = || extended::of_message(message).with_key_tokens();
     Some(match message {
         Message::Request(id, Request::Read(read)) if !read.is_last_resort => {
             frame::encode_read(*id, &publish_read(read), &extension(), out)
@@ -70,51 +62,33 @@ fn encode_directly(message: &Message, peer: Features, out: &mut BytesMut) -> Opt
 }
 
 /// Encodes a message as a custom frame, or by way of the published type.
-fn encode_converted(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
-    if let Some(encoded) = custom::encode(&message, peer, out) {
+fn encode_converted(message: Message, out: &mut BytesMut) -> Encoded {
+    if let Some(encoded) = custom::encode(&message, out) {
         return encoded.map(|()| None);
     }
 
-    let extension = with_key_tokens(extended::of_message(&message, peer), peer);
-    with_published(message, |published| encode_published(published, &extension, peer, out))
+    let extension = extended::of_message(&message).with_key_tokens();
+    with_published(message, |published| encode_published(published, &extension, out))
+}
+
+/// Not inlined, because [`with_published`] calls it once for each variant.
+#[inline(never)]
+fn encode_published(message: published::Message, extension: &Extension, out: &mut BytesMut) -> Encoded {
+    frame::encode_extended(&message, extension, out)
 }
 
 /// Like [`encode`], for a request that several peers get.
 #[inline]
-pub fn encode_replicate(id: RequestId, replicate: &Replicate, peer: Features, out: &mut BytesMut) -> Encoded {
-    if !peer.takes_entries_unchanged() {
-        return encode_copy(id, replicate, peer, out);
-    }
-
-    let extension = with_key_tokens(extended::of_lineage(replicate.lineage, peer), peer);
+pub fn encode_replicate(id: RequestId, replicate: &Replicate, out: &mut BytesMut) -> Encoded {
+    let extension = extended::of_lineage(replicate.lineage).with_key_tokens();
     frame::encode_extended_replicate(id, &publish_borrowed(replicate), &extension, out)
 }
 
-/// Encodes a partial entry, or the complete one if the peer needs that.
-pub fn encode_partial(
-    id: RequestId,
-    replicate: &Replicate,
-    omission: &Omission,
-    peer: Features,
-    out: &mut BytesMut,
-) -> Encoded {
-    if !peer.supports(Features::PARTIAL_ENTRIES) {
-        return encode_copy(id, replicate, peer, out);
-    }
-
-    let extension = with_key_tokens(extended::of_lineage(replicate.lineage, peer), peer);
+/// Encodes a partial entry.
+pub fn encode_partial(id: RequestId, replicate: &Replicate, omission: &Omission, out: &mut BytesMut) -> Encoded {
+    let extension = extended::of_lineage(replicate.lineage).with_key_tokens();
     frame::encode_extended_partial(id, publish_borrowed(replicate), omission, &extension, out);
     Ok(None)
-}
-
-/// Encodes a message for a peer whose features are not known yet. Fails with [`FrameError::Fraction`] if that would
-/// round an expiry. See also [`needs_features`].
-pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
-    if let Some(encoded) = custom::encode(&message, Features::NONE, out) {
-        return encoded.map(|()| None);
-    }
-
-    with_published(message, |published| encode_oldest_form(published, out))
 }
 
 /// Passes the frame at the front of `buffer` to `handle`, and returns its length with the result. Returns `None` if the
@@ -193,14 +167,4 @@ pub fn interpret(message: published::Message, extension: &Extension) -> Message 
     let mut message = from_published(message);
     extended::complete(&mut message, extension);
     message
-}
-
-#[inline]
-fn with_key_tokens(extension: Extension, peer: Features) -> Extension {
-    if peer.supports(Features::KEY_TOKENS) { extension.with_key_tokens() } else { extension }
-}
-
-#[cold]
-fn encode_copy(id: RequestId, replicate: &Replicate, peer: Features, out: &mut BytesMut) -> Encoded {
-    encode(Message::Request(id, Request::Replicate(replicate.clone())), peer, out)
 }

@@ -24,11 +24,16 @@ fn each_message_has_the_bytes_of_the_last_release() {
 
     for (name, message) in messages {
         let (pinned, mut encoded) = (find(&frames, name), BytesMut::new());
-        assert!(wire::encode(message.clone(), Features::V0_6, &mut encoded).unwrap().is_none());
+        assert!(wire::encode(message.clone(), &mut encoded).unwrap().is_none());
 
         assert_eq!(encoded, pinned, "{name}");
         assert_eq!(wire::decode(&mut encoded), Ok(Some(message)), "{name}");
     }
+}
+
+#[test]
+fn every_feature_of_the_last_release_is_announced() {
+    assert!(Features::CURRENT.supports(Features(0x00ff_fd1f)));
 }
 
 #[test]
@@ -51,7 +56,7 @@ fn an_entry_for_several_peers_has_the_bytes_of_the_last_release() {
     let (replicate, frames) = (samples::replicate(), lines(include_str!("shared-frames.txt")));
 
     let mut encoded = BytesMut::new();
-    wire::encode_replicate(ID, &replicate, Features::V0_6, &mut encoded).unwrap();
+    wire::encode_replicate(ID, &replicate, &mut encoded).unwrap();
     assert_eq!(encoded, find(&frames, "complete"));
     assert_eq!(borrowed_entry(&encoded), replicate);
 
@@ -60,7 +65,7 @@ fn an_entry_for_several_peers_has_the_bytes_of_the_last_release() {
         ("witness", Omission { range: 0..5, base: None, allows_witness: true }),
     ] {
         let mut encoded = BytesMut::new();
-        wire::encode_partial(ID, &replicate, &omission, Features::V0_6, &mut encoded).unwrap();
+        wire::encode_partial(ID, &replicate, &omission, &mut encoded).unwrap();
         assert_eq!(encoded, find(&frames, name), "{name}");
         assert_eq!(borrowed_entry(&encoded).lineage, replicate.lineage, "{name}");
     }

@@ -2,22 +2,25 @@
 //!
 //! A link is a TCP connection between two nodes. The side that has dialled sends requests, and the other side replies.
 //! On a *two-way* link both sides do both.
-//! A link opens with a *preamble*, which names the node and its feature bits. A long message travels in fragments:
-//! after the first one the sender waits for *credit*, which the receiver grants once it has reserved memory. While too
-//! many large replies of this process are unsent, received requests are *parked* in a queue.
+//! Each side opens with a *preamble*, which names the node and its feature bits. The side that dials sends nothing else
+//! until it has accepted the other's, because a release that is too old would carry its requests out.
+//!
+//! A long message travels in fragments: after the first one the sender waits for *credit*, which the receiver grants once
+//! it has reserved memory. While too many large replies of this process are unsent, received requests are *parked* in a
+//! queue.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use memring_cluster::now::{Mono, Now};
 use memring_messages::wire;
-use memring_messages::{Features, Message, Reply};
+use memring_messages::{Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, PeekedWrite, ReadRequestRef, TWO_WAY, decode_preamble, has_several_frames,
-    is_for_requester, is_preamble, needs_decoder, peek_writes,
+    DecodedFrame, FrameError, PeekedWrite, ReadRequestRef, decode_preamble, has_several_frames, is_for_requester,
+    needs_decoder, peek_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use memring_store::PREFETCH_KEYS_MAX;
@@ -25,6 +28,7 @@ use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
 use super::event::{EventSink, LinkError, LinkEvent};
+use super::handshake::decoded;
 use super::inbox::{Acceptance, Inbox, VALUE_BUFFERS};
 use super::input::{READ_BYTES, SHORT_READ_BYTES};
 use super::outbox::Outbox;
@@ -33,9 +37,6 @@ use super::traffic::Meter;
 use super::transfers::Transfers;
 use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
 use crate::net::reactor::{ReadResult, Readiness, Schedule, Socket};
-
-/// How long a long message waits for the peer's feature bits. A peer that has any sends them first.
-const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a link that waits for the peer checks its timeouts.
 const TIMEOUT_POLL: Duration = Duration::from_secs(1);
@@ -89,9 +90,10 @@ pub(super) struct Channel {
     has_transfers: bool,
     /// Received requests that wait until earlier replies are sent.
     parked: VecDeque<Message>,
-    /// The peer has not sent its preamble or a first reply yet.
+    /// Set on the side that has dialled, until it has accepted the peer's preamble. The outbox waits meanwhile.
     is_negotiating: bool,
-    started: Mono,
+    /// What that side has not sent of its own preamble.
+    unsent_preamble: Bytes,
     meter: Meter,
 }
 
@@ -121,9 +123,14 @@ impl Channel {
             has_transfers: false,
             parked: VecDeque::new(),
             is_negotiating: side == Side::Dialled,
-            started: now.mono,
+            unsent_preamble: Bytes::new(),
             meter,
         }
+    }
+
+    /// Sets the preamble of the side that has dialled.
+    pub(super) fn with_preamble(self, unsent_preamble: Bytes) -> Self {
+        Self { unsent_preamble, ..self }
     }
 
     /// Does everything that is possible without blocking, and returns when to run again. `is_busy` means that many
@@ -141,6 +148,9 @@ impl Channel {
         }
         self.socket.add_readiness(ready);
         self.outbox.expect_flush();
+        if self.is_negotiating && !self.send_preamble()? {
+            return Ok(Schedule::Wait(None));
+        }
         if self.has_transfers {
             self.admit(sink)?;
         }
@@ -152,7 +162,9 @@ impl Channel {
         if is_busy && ready != Readiness::NOTHING && self.outbox.is_two_way() && self.outbox.has_sendable() {
             return Ok(Schedule::Send);
         }
-        self.outbox.flush(&mut self.socket, |capacity| links.may_keep_send_buffer(capacity))?;
+        if !self.is_negotiating {
+            self.outbox.flush(&mut self.socket, |capacity| links.may_keep_send_buffer(capacity))?;
+        }
 
         if self.outbox.has_long() {
             self.report_sent(sink)?;
@@ -166,7 +178,7 @@ impl Channel {
         let is_paused = self.has_too_much_unsent();
         // The flush may have made space to decode buffered frames, and there may be more to read or send.
         let continues = !is_paused && (decode_was_paused || self.socket.is_readable())
-            || self.outbox.has_sendable() && self.socket.is_writable();
+            || !self.is_negotiating && self.outbox.has_sendable() && self.socket.is_writable();
         Ok(if continues {
             Schedule::Yield
         } else {
@@ -398,32 +410,32 @@ impl Channel {
         Ok(())
     }
 
-    /// Learns the peer's features. A peer that supports fragments first sends its preamble, an older one a reply.
-    /// Returns false if neither has arrived.
+    /// Returns false if the socket would block.
+    #[cold]
+    fn send_preamble(&mut self) -> Result<bool, LinkError> {
+        while !self.unsent_preamble.is_empty() {
+            let Some(sent) = self.socket.write(&self.unsent_preamble)? else { return Ok(false) };
+            self.unsent_preamble.advance(sent);
+        }
+        Ok(true)
+    }
+
+    /// Checks the preamble of the peer that has accepted the link. Returns false if it has not arrived.
+    #[cold]
     fn negotiate(&mut self, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
-        let features = match is_preamble(&self.input) {
-            None => return Ok(false),
-            // Only releases without TLS omit the preamble. Such a peer supports no optional feature.
-            Some(false) if self.socket.session().is_some() => return Err(LinkError::WrongSide),
-            Some(false) => Features::NONE,
-            Some(true) => match decode_preamble(&mut self.input)? {
-                None => return Ok(false),
-                Some(preamble) => {
-                    links
-                        .security
-                        .check_peer(self.socket.session(), &preamble.sender)
-                        .map_err(LinkError::Unauthenticated)?;
-                    if preamble.features & TWO_WAY != 0 && preamble.ring.is_some() {
-                        self.outbox.make_two_way();
-                        sink.deliver(LinkEvent::Adopted(&preamble))?;
-                    }
-                    sink.deliver(LinkEvent::Preamble(&preamble))?;
-                    Features(preamble.features)
-                }
-            },
-        };
+        let Some(preamble) = decode_preamble(&mut self.input)? else { return Ok(false) };
+        links.security.check_peer(self.socket.session(), &preamble.sender).map_err(LinkError::Unauthenticated)?;
+
+        let own = decoded(&links.preamble).ok_or(FrameError::NotPreamble)?;
+        preamble.check_hashed(own.cluster)?;
+
+        if preamble.ring.is_some() {
+            self.outbox.make_two_way();
+            sink.deliver(LinkEvent::Adopted(&preamble))?;
+        }
+        sink.deliver(LinkEvent::Preamble(&preamble))?;
+
         self.is_negotiating = false;
-        self.outbox.set_features(features);
         Ok(true)
     }
 
@@ -470,17 +482,11 @@ impl Channel {
         Ok(())
     }
 
-    /// Fails if a long message has stalled in either direction. A peer that sends no feature bits in time has none.
-    /// Returns whether any timeout is running.
+    /// Fails if a long message has stalled in either direction. Returns whether any timeout is running.
     #[inline(always)]
     fn check_timeouts(&mut self, now: Mono) -> Result<bool, LinkError> {
-        let awaits_features = self.outbox.awaits_features();
-        if awaits_features && now.since(self.started) >= NEGOTIATION_TIMEOUT {
-            self.outbox.set_features(Features::NONE);
-        }
-
         let may_stall = self.has_transfers || self.outbox.has_long();
-        Ok((may_stall && self.check_transfers(now)?) || awaits_features)
+        Ok(may_stall && self.check_transfers(now)?)
     }
 
     fn check_transfers(&mut self, now: Mono) -> Result<bool, LinkError> {

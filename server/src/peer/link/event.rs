@@ -4,7 +4,7 @@ use std::io;
 
 use memring_messages::Message;
 use memring_messages::wire::BorrowedMessage;
-use memring_protocol::frame::{FrameError, PeekedWrite, Preamble, ReadRequestRef, TraceContext};
+use memring_protocol::frame::{FrameError, PeekedWrite, Preamble, PreambleError, ReadRequestRef, TraceContext};
 use memring_protocol::message::RequestId;
 
 use super::role::Role;
@@ -19,6 +19,8 @@ pub(super) enum LinkError {
     Unauthenticated(io::Error),
     #[error("{0}")]
     Frame(#[from] FrameError),
+    #[error("{0}")]
+    Refused(#[from] PreambleError),
     #[error("unexpected message for this side")]
     WrongSide,
     #[error("another process has taken the node name, or a node has changed its ring")]
@@ -36,8 +38,13 @@ impl LinkError {
             Self::Frame(_) | Self::WrongSide | Self::Stalled => {
                 tracing::warn!(%peer, end = %self, "{direction} link down")
             }
-            // Unauthenticated peers are logged once, where they are refused.
-            Self::Socket(_) | Self::Closed | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
+            // A peer that is refused is logged once, where that happens.
+            Self::Socket(_)
+            | Self::Closed
+            | Self::Replaced
+            | Self::Overflowed
+            | Self::Unauthenticated(_)
+            | Self::Refused(_) => {
                 tracing::debug!(%peer, end = %self, "{direction} link down")
             }
         }

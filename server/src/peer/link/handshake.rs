@@ -1,10 +1,9 @@
-//! Reads the preamble of an incoming link: its first message, which says whether the peer belongs to this cluster and
-//! which thread the link is for.
+//! Reads the preamble of an incoming link: its first message, which says whether the peer belongs to this cluster,
+//! whether its release is recent enough, and which thread the link is for.
 //!
 //! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice `PREAMBLE_TIMEOUT`.
 
 use std::io;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -48,15 +47,15 @@ pub fn preamble(settings: &Settings, features: u64) -> Bytes {
 
 /// Adds the node's current ring to an encoded preamble.
 pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
-    let Ok(Some(preamble)) = decode_preamble(&mut BytesMut::from(&encoded[..])) else { return encoded.clone() };
+    let Some(preamble) = decoded(encoded) else { return encoded.clone() };
     let mut encoded = BytesMut::new();
     encode_preamble(&Preamble { ring: Some(ring), ..preamble }, &mut encoded);
     encoded.freeze()
 }
 
-/// Returns the peer address in an encoded preamble.
-pub(super) fn own_address(encoded: &[u8]) -> Option<SocketAddr> {
-    decode_preamble(&mut BytesMut::from(encoded)).ok()??.address
+/// Decodes this node's own preamble.
+pub(super) fn decoded(encoded: &[u8]) -> Option<Preamble> {
+    decode_preamble(&mut BytesMut::from(encoded)).ok()?
 }
 
 /// Encodes the response to a node of another cluster.

@@ -13,8 +13,7 @@ use memring_cluster::now::Now;
 use memring_engine::effect::LinkId;
 use memring_engine::state::{Admission, LinkPermit};
 use memring_messages::wire::{self, BorrowedMessage};
-use memring_messages::{Features, Message, Reply, Request};
-use memring_protocol::frame::{FRAGMENTS, TWO_WAY};
+use memring_messages::{Message, Reply, Request};
 use memring_protocol::message::{ControlReply, ControlRequest, Refusal, WriteReply};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
@@ -64,7 +63,7 @@ pub fn serve<M: Machine, S: EffectHandler>(
     // Read before the ring is, so that a change in between closes the link.
     let rings_left = links.addresses.rings_left();
     let adopted = caller.adoptable_address(links).filter(|peer| links.should_adopt(*peer));
-    let Caller { features, pass, session } = caller;
+    let Caller { pass, session, .. } = caller;
     let registered = thread.reactor.register(RawStream::Tcp(stream), |socket, waker| {
         let socket = match session {
             Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
@@ -76,9 +75,7 @@ pub fn serve<M: Machine, S: EffectHandler>(
             Some(_) => with_ring(&links.preamble, links.addresses.own_ring()),
             None => links.preamble.clone(),
         };
-        // An older peer would not understand a preamble here.
-        let first = if features & FRAGMENTS != 0 { &preamble[..] } else { &[] };
-        let outbox = Rc::new(Outbox::for_replies(first, Features(features), &links.budget, waker));
+        let outbox = Rc::new(Outbox::new(&preamble, &links.budget, waker));
         let meter = links.meter(pass.address());
         let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input, meter);
         let link = links.add_incoming(&outbox);
@@ -97,10 +94,10 @@ impl Caller {
     /// Returns the caller's address if this node's requests to it may use its link.
     fn adoptable_address(&self, links: &Links) -> Option<SocketAddr> {
         // The links of control threads are quiet, and must carry messages between rings.
-        let is_supported = self.features & (TWO_WAY | CONTROL_LINK) == TWO_WAY;
+        let is_control = self.features & CONTROL_LINK != 0;
         // While a cluster moves to TLS, a plaintext link must not replace an authenticated one.
         let is_downgrade = self.session.is_none() && links.security.plain_peers().is_some();
-        self.pass.verified_address().filter(|_| is_supported && !is_downgrade)
+        self.pass.verified_address().filter(|_| !is_control && !is_downgrade)
     }
 }
 

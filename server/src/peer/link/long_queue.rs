@@ -98,11 +98,6 @@ impl LongQueue {
         self.frames
     }
 
-    /// Sends each waiting message that fits as one frame, for a peer that does not support fragments.
-    pub(super) fn disable_fragments(&mut self) {
-        self.unfragmented.append(&mut self.waiting);
-    }
-
     /// Handles the peer's credit for a message, and ignores one for an unknown message. Returns a substitute reply if
     /// the peer refuses.
     pub(super) fn on_credit(&mut self, id: RequestId, credit: SendCredit) -> Option<Message> {
@@ -143,11 +138,11 @@ impl LongQueue {
         !self.frame.is_empty()
     }
 
-    pub(super) fn has_sendable(&self, peer_takes_fragments: bool) -> bool {
+    pub(super) fn has_sendable(&self) -> bool {
         self.is_inside_frame()
             || !self.unfragmented.is_empty()
             || self.started.iter().any(|started| started.has_credit)
-            || (peer_takes_fragments && self.may_begin())
+            || self.may_begin()
     }
 
     fn may_begin(&self) -> bool {
@@ -155,13 +150,13 @@ impl LongQueue {
     }
 
     /// Starts the next frame. Returns false if nothing may be sent.
-    pub(super) fn begin_frame(&mut self, peer_takes_fragments: bool, fragment_bytes_max: usize) -> bool {
+    pub(super) fn begin_frame(&mut self, fragment_bytes_max: usize) -> bool {
         if let Some(message) = self.unfragmented.pop_front() {
             self.begin_unfragmented(message);
             return true;
         }
         // First fragments have priority, so that the peer reserves memory while other messages are sent.
-        let next = if peer_takes_fragments && self.may_begin() {
+        let next = if self.may_begin() {
             self.waiting.pop_front().map(|message| StartedMessage { message, has_credit: false })
         } else {
             let at = self.started.iter().position(|started| started.has_credit);
@@ -182,14 +177,7 @@ impl LongQueue {
 
     fn begin_unfragmented(&mut self, message: FragmentedMessage) {
         self.release(message.unsent_bytes());
-        let refused = wire::interpret(message.refusal(), &Extension::NONE);
-        match message.into_frame() {
-            Ok(frame) => self.frame.extend(frame),
-            Err(error) => {
-                tracing::warn!(%error, "cannot send a message to a peer of an older release");
-                self.note_refused(refused);
-            }
-        }
+        self.frame.extend(message.into_frame().expect("it fits one frame"));
     }
 
     /// Passes the unsent bytes of the current frame to `write`.
@@ -217,12 +205,8 @@ impl LongQueue {
             queued = self.bytes,
             "dropped a message to a peer: its queue is full"
         );
-        self.note_refused(wire::interpret(message.refusal(), &Extension::NONE));
-    }
-
-    fn note_refused(&mut self, refused: Message) {
-        if !self.holds_replies && self.refused.len() < REFUSED_MAX {
-            self.refused.push(refused);
+        if self.refused.len() < REFUSED_MAX {
+            self.refused.push(wire::interpret(message.refusal(), &Extension::NONE));
         }
     }
 

@@ -236,9 +236,9 @@ impl Links {
 
     /// Whether to adopt a link that this peer has dialled. Of two nodes that have dialled each other, only one does.
     fn should_adopt(&self, peer: SocketAddr) -> bool {
-        self.outgoing.borrow().get(&peer).is_none_or(|current| {
-            !current.is_two_way() && handshake::own_address(&self.preamble).is_some_and(|own| peer < own)
-        })
+        let own_address = || handshake::decoded(&self.preamble)?.address;
+        let may_replace = |current: &Rc<Outbox>| !current.is_two_way() && own_address().is_some_and(|own| peer < own);
+        self.outgoing.borrow().get(&peer).is_none_or(may_replace)
     }
 
     fn adopt(&self, peer: SocketAddr, outbox: &Rc<Outbox>) {

@@ -1,10 +1,8 @@
 //! The send queue of one link: complete frames, batches of acknowledgements, and fragments of long messages.
 //!
 //! A complete frame overtakes long messages, and waits for one fragment at most. Long messages are interleaved, so a
-//! shorter one does not wait for the longest. Messages whose encoding depends on the peer's release are held until its
-//! features are known. *Features* are bits in the preamble, the first message on a link, that say which encodings the
-//! peer can decode. A *long* message is sent in fragments. After the first one it waits for *credit*: the peer's word
-//! that it has reserved memory for the rest.
+//! shorter one does not wait for the longest. A *long* message is sent in fragments. After the first one it waits for
+//! *credit*: the peer's word that it has reserved memory for the rest.
 
 use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
@@ -15,10 +13,8 @@ use std::task::Waker;
 use bytes::BytesMut;
 use memring_engine::effect::PartialSend;
 use memring_messages::wire::{self, Encoded};
-use memring_messages::{Features, Message, Replicate, Reply, Request};
-use memring_protocol::frame::{
-    self, AckBatch, FragmentedMessage, FrameError, SendCredit, TraceContext, put_context, put_credit,
-};
+use memring_messages::{Message, Replicate};
+use memring_protocol::frame::{self, AckBatch, FragmentedMessage, SendCredit, TraceContext, put_context, put_credit};
 use memring_protocol::message::{Acknowledgement, RequestId};
 
 use super::budget::LinkBudget;
@@ -54,11 +50,6 @@ pub(crate) struct Outbox {
     next_long: Cell<Role>,
     saturation: Saturation,
     is_two_way: Cell<bool>,
-    /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
-    held: RefCell<Vec<Message>>,
-    held_bytes: Cell<usize>,
-    /// `None` until the peer's preamble has arrived.
-    peer: Cell<Option<Features>>,
     waker: Rc<LocalWaker>,
     /// The link's task is about to flush, so a push need not wake it.
     will_flush: Cell<bool>,
@@ -66,28 +57,14 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Creates the outbox of a link that is being dialled. `preamble` is sent before any request.
-    pub(super) fn for_requests(preamble: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(preamble, None, budget, waker)
-    }
-
-    /// Creates the outbox of a link that a peer with these features has dialled.
-    pub(super) fn for_replies(
-        preamble: &[u8],
-        features: Features,
-        budget: &Arc<LinkBudget>,
-        waker: Rc<LocalWaker>,
-    ) -> Self {
-        Self::new(preamble, Some(features), budget, waker)
-    }
-
-    fn new(preamble: &[u8], peer: Option<Features>, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+    /// Creates an outbox that sends `first` before any message.
+    pub(super) fn new(first: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         let long = ByRole::new(|role| match role {
             Role::Requester => LongQueue::of_requests(budget),
             Role::Server => LongQueue::of_replies(budget),
         });
         Self {
-            unsent: RefCell::new(FrameQueue::new(preamble)),
+            unsent: RefCell::new(FrameQueue::new(first)),
             acknowledgements: RefCell::default(),
             reply_bytes: Cell::new(0),
             long: RefCell::new(long),
@@ -95,9 +72,6 @@ impl Outbox {
             next_long: Cell::new(Role::Requester),
             saturation: Saturation::default(),
             is_two_way: Cell::new(false),
-            held: RefCell::default(),
-            held_bytes: Cell::new(0),
-            peer: Cell::new(peer),
             waker,
             will_flush: Cell::new(false),
             closed: Cell::new(false),
@@ -106,15 +80,11 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: Message) {
-        // Every release has some features. A peer that has named none in time is only late, and must get a write's id.
-        let is_known = |peer: &Features| *peer != Features::NONE || !wire::needs_features(&message);
-        let Some(peer) = self.peer.get().filter(is_known) else { return self.push_or_hold(message) };
-
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.buffer.len();
         let is_reply = matches!(message, Message::Reply(..));
 
-        let encoded = wire::encode(message, peer, &mut unsent.buffer);
+        let encoded = wire::encode(message, &mut unsent.buffer);
         if is_reply {
             self.reply_bytes.set(self.reply_bytes.get() + unsent.buffer.len() - start);
         }
@@ -134,58 +104,21 @@ impl Outbox {
 
     /// Like [`Outbox::push`], for a replicate request that other peers get too.
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &Replicate) {
-        let Some(peer) = self.peer.get() else {
-            return self.push_or_hold(Message::Request(id, Request::Replicate(replicate.clone())));
-        };
-
         let unsent = &mut *self.unsent.borrow_mut();
-        let encoded = wire::encode_replicate(id, replicate, peer, &mut unsent.buffer);
+        let encoded = wire::encode_replicate(id, replicate, &mut unsent.buffer);
         self.finish_push(unsent, encoded);
     }
 
-    /// Queues a partial entry, or the complete one unless the peer is known to support that.
+    /// Queues a partial entry.
     pub(crate) fn push_partial(&self, send: &PartialSend) {
-        let Some(peer) = self.peer.get() else { return self.push_replicate(send.id, &send.replicate) };
-
         let unsent = &mut *self.unsent.borrow_mut();
-        let encoded = wire::encode_partial(send.id, &send.replicate, &send.omission, peer, &mut unsent.buffer);
+        let encoded = wire::encode_partial(send.id, &send.replicate, &send.omission, &mut unsent.buffer);
         self.finish_push(unsent, encoded);
     }
 
-    /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
+    /// Queues the trace context of the next request. It is sent with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
-        if self.peer_features().supports(Features::CONTEXTS) {
-            put_context(id, context, &mut self.unsent.borrow_mut().buffer);
-        }
-    }
-
-    /// Returns no features while the peer has not named any.
-    #[inline]
-    fn peer_features(&self) -> Features {
-        self.peer.get().unwrap_or(Features::NONE)
-    }
-
-    /// Queues a request in the form that every peer understands, or holds it until the peer's features are known.
-    #[cold]
-    fn push_or_hold(&self, message: Message) {
-        let needs_features = wire::needs_features(&message);
-        // A complete frame must not overtake the messages that are held.
-        let holds_frame = needs_features || self.held_bytes.get() > 0;
-
-        let unsent = &mut *self.unsent.borrow_mut();
-        let start = unsent.buffer.len();
-        let bytes = match wire::encode_for_any_peer(message.clone(), &mut unsent.buffer) {
-            Ok(None) if holds_frame => unsent.buffer.len() - start,
-            Ok(Some(pieces)) if holds_frame && pieces.fits_one_frame() => pieces.body_len(),
-            // The large values of a long message do not count towards the limit of this queue.
-            Ok(Some(_)) if needs_features => size_of::<Message>(),
-            Err(FrameError::Fraction(bytes)) => bytes,
-            encoded => return self.finish_push(unsent, encoded),
-        };
-
-        unsent.buffer.truncate(start);
-        self.held.borrow_mut().push(message);
-        self.held_bytes.set(self.held_bytes.get() + bytes);
+        put_context(id, context, &mut self.unsent.borrow_mut().buffer);
     }
 
     #[inline]
@@ -222,14 +155,10 @@ impl Outbox {
         unsent.push(message.into_frame().expect("it fits one frame"));
     }
 
-    /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
+    /// Queues an acknowledgement. Those of one loop iteration share a frame.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
-        if self.peer_features().takes_batched_acknowledgements() {
-            self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut().buffer);
-            self.wake_to_send();
-        } else {
-            self.push(Message::Reply(id, Reply::Replicate(ack)));
-        }
+        self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut().buffer);
+        self.wake_to_send();
     }
 
     /// Grants or refuses the peer the credit to send the rest of a long message.
@@ -238,30 +167,12 @@ impl Outbox {
         self.wake_to_send();
     }
 
-    /// Sets the peer's features, and queues the messages that were held for them.
-    pub(super) fn set_features(&self, features: Features) {
-        self.peer.set(Some(features));
-        if !features.takes_fragments() {
-            self.long.borrow_mut()[Role::Requester].disable_fragments();
-        }
-        self.held_bytes.set(0);
-        // A separate statement ends the borrow before the messages are queued.
-        let held = self.held.take();
-        held.into_iter().for_each(|message| self.push(message));
-    }
-
-    /// Whether any message is held until the peer's features are known.
-    pub(super) fn awaits_features(&self) -> bool {
-        self.peer.get().is_none() && (self.long.borrow()[Role::Requester].bytes() > 0 || self.held_bytes.get() > 0)
-    }
-
     /// Handles the peer's credit for a long message. Returns a substitute reply if the peer refuses the message.
     pub(super) fn on_credit(&self, role: Role, id: RequestId, credit: SendCredit) -> Option<Message> {
         self.long.borrow_mut()[role].on_credit(id, credit)
     }
 
-    /// Takes the substitute replies to requests that were not sent, because too much was queued or the peer cannot
-    /// receive them.
+    /// Takes the substitute replies to requests that were not sent, because too much was queued.
     pub(super) fn take_refused(&self) -> Vec<Message> {
         self.long.borrow_mut()[Role::Requester].take_refused()
     }
@@ -310,20 +221,14 @@ impl Outbox {
         self.is_two_way.get()
     }
 
-    /// Returns [`Self::unsent_bytes`] plus the size of the held messages.
-    pub(super) fn short_bytes(&self) -> usize {
-        self.unsent_bytes() + self.held_bytes.get()
-    }
-
     /// Returns the size of everything queued, including long messages.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.short_bytes() + self.long.borrow().iter().map(LongQueue::bytes).sum::<usize>()
+        self.unsent_bytes() + self.long.borrow().iter().map(LongQueue::bytes).sum::<usize>()
     }
 
     #[inline]
     pub(super) fn has_sendable(&self) -> bool {
-        let is_sendable =
-            |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer_features().takes_fragments());
+        let is_sendable = |long: &LongQueue| !long.is_empty() && long.has_sendable();
         self.unsent_bytes() > 0 || (self.has_long() && self.long.borrow().iter().any(is_sendable))
     }
 
@@ -429,12 +334,11 @@ impl Outbox {
     /// Starts the next frame of a long message. Returns false if nothing may be sent.
     fn begin_long_frame(&self, long: &mut ByRole<LongQueue>) -> bool {
         let first = self.next_long.get();
-        let takes_fragments = self.peer_features().takes_fragments();
         let bytes_max = self.saturation.fragment_bytes_max();
 
         let begun = [first, first.other()]
             .into_iter()
-            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(takes_fragments, bytes_max));
+            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(bytes_max));
         begun.inspect(|role| self.next_long.set(role.other())).is_some()
     }
 }

@@ -7,12 +7,13 @@ use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use memring_cluster::now::{Mono, Now};
 use memring_engine::effect::LinkId;
 use memring_engine::state::LinkPermit;
 use memring_messages::wire::BorrowedMessage;
 use memring_messages::{Features, Message};
+use memring_protocol::frame::PreambleError;
 use mio::net::TcpStream;
 use rustix::io::Errno;
 use socket2::{Domain, Type};
@@ -42,7 +43,7 @@ pub(crate) fn send<M: Machine, S: EffectHandler>(
     let known = links.outgoing.borrow().get(&peer).cloned();
     let Some(outbox) = known.or_else(|| open_link(thread, peer)) else { return false };
 
-    if outbox.short_bytes() > LINK_QUEUE_BYTES_MAX {
+    if outbox.unsent_bytes() > LINK_QUEUE_BYTES_MAX {
         // The link's task reports the loss, which covers this message, when it next runs.
         if !outbox.is_closed() {
             links.budget.links_given_up.increment();
@@ -90,6 +91,7 @@ enum DialState {
     /// The socket is taken out when it is connected.
     Dialling {
         socket: Option<Socket>,
+        preamble: Bytes,
         until: Mono,
     },
     Up {
@@ -104,13 +106,14 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
     thread.reactor.register(RawStream::Tcp(connect(links.source, peer)?.into()), |socket, waker| {
         let rings_left = links.addresses.rings_left();
         let preamble = with_ring(&links.preamble, links.addresses.own_ring());
-        let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
+        let outbox = Rc::new(Outbox::new(&[], &links.budget, waker));
         dialled = Some(Rc::clone(&outbox));
         let socket = match session {
             Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
             None => socket,
         };
-        let state = DialState::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
+        let until = thread.clock.mono().after(DIAL_TIMEOUT);
+        let state = DialState::Dialling { socket: Some(socket), preamble, until };
         Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left, served: None })
     })?;
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
@@ -133,11 +136,7 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         self.poll(now, ready).unwrap_or_else(|error| {
             let links = &self.thread.links;
-            if let LinkError::Unauthenticated(why) | LinkError::Socket(why) = &error
-                && matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
-            {
-                links.security.refuse_peer(self.peer, why);
-            }
+            self.report_refusal(&error);
             match self.state {
                 DialState::Dialling { .. } => links.dial_failed(self.peer, now.mono),
                 DialState::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
@@ -155,12 +154,30 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
 }
 
 impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
+    /// Logs why this node has refused the peer, if that has closed the link.
+    fn report_refusal(&self, error: &LinkError) {
+        let security = &self.thread.links.security;
+        match error {
+            LinkError::Unauthenticated(why) | LinkError::Socket(why)
+                if matches!(why.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData) =>
+            {
+                security.refuse_peer(self.peer, why);
+            }
+            LinkError::Refused(why) => security.refuse_peer(self.peer, why),
+            _ => {}
+        }
+
+        if let LinkError::Refused(PreambleError::OldRelease(name)) = error {
+            self.thread.call(|machine, now, fx| machine.on_old_release(now, self.peer, name, fx));
+        }
+    }
+
     fn poll(&mut self, now: Now, ready: Readiness) -> Result<Schedule, LinkError> {
         let Self { thread, peer, outbox, state, rings_left, served } = self;
         if *rings_left != thread.links.addresses.rings_left() {
             return Err(LinkError::Replaced);
         }
-        if let DialState::Dialling { socket, until } = state {
+        if let DialState::Dialling { socket, preamble, until } = state {
             let Some(mut dialled) = socket.take() else { return Err(LinkError::Overflowed) };
             dialled.add_readiness(ready);
             if !dialled.is_connected()? {
@@ -183,7 +200,8 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
             set_socket_options(&dialled);
             let meter = thread.links.meter(Some(*peer));
             let channel =
-                Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new(), meter);
+                Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new(), meter)
+                    .with_preamble(std::mem::take(preamble));
             *state = DialState::Up { since: now.mono, channel: Box::new(channel) };
         }
         let DialState::Up { channel, .. } = state else { return Ok(Schedule::Yield) };

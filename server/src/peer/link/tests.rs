@@ -13,21 +13,20 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_cluster::now::{Mono, Now};
 use memring_config::Config;
-use memring_engine::effect::{Effect, LinkId, PartialSend};
+use memring_engine::effect::{Effect, LinkId};
 use memring_engine::state::BufferLimits;
 use memring_engine::state::PeerAddresses;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
-use memring_messages::wire::{decode, encode_for_any_peer as encode};
+use memring_messages::wire::{decode, encode};
 use memring_messages::{Message, Mutations, Replicate, Reply, Request, TermRange, WriteId, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
-    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, PeekedWrite, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
+    HEADER_BYTES, PeekedWrite, Preamble, REQUIRED_FEATURES, UpcomingWrite, decode_preamble, encode_preamble,
 };
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, Mutation, ReadResult, Refusal, RequestId, WriteReply,
 };
-use memring_protocol::partial::Omission;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::Version;
 use memring_store::PREFETCH_KEYS_MAX;
@@ -57,6 +56,7 @@ struct Notes {
     ends: Vec<Expiry>,
     /// The size of each group of prefetched writes, and how many values had been delivered before it.
     prefetches: Vec<(usize, usize)>,
+    old_releases: Vec<NodeName>,
     moves: usize,
     lost: usize,
 }
@@ -114,6 +114,10 @@ impl Machine for Echo {
         self.0.borrow_mut().moves += 1;
     }
 
+    fn on_old_release(&mut self, _now: Now, _peer: SocketAddr, name: &NodeName, _fx: &mut Vec<Effect>) {
+        self.0.borrow_mut().old_releases.push(name.clone());
+    }
+
     fn on_peer_lost(&mut self, _now: Now, _peer: SocketAddr, _fx: &mut Vec<Effect>) {
         self.0.borrow_mut().lost += 1;
     }
@@ -131,6 +135,9 @@ impl Machine for Echo {
     }
 }
 
+/// The features of release 0.5.0.
+const OLD_FEATURES: u64 = 0x001f_fd1f;
+
 /// The largest item of these machines.
 const ITEM_MAX: usize = 32 * 1024 * 1024;
 
@@ -144,22 +151,21 @@ impl EffectHandler for Nobody {
 }
 
 fn preamble() -> BytesMut {
-    preamble_of(None)
+    preamble_with(REQUIRED_FEATURES)
 }
 
-/// That of a node with these features; by default with all.
-fn preamble_of(features: Option<u64>) -> BytesMut {
-    let (mut bytes, all) = (BytesMut::new(), Preamble::new("test", NodeName::new("n1").expect("legal"), 1));
-    encode_preamble(&Preamble { features: features.unwrap_or(all.features), ..all }, &mut bytes);
+fn preamble_with(features: u64) -> BytesMut {
+    let (mut bytes, own) = (BytesMut::new(), Preamble::new("test", NodeName::new("n1").expect("legal"), 1));
+    encode_preamble(&Preamble { features, ..own }, &mut bytes);
     bytes
 }
 
 fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
-    machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 8 * ITEM_MAX, None))), None)
+    machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 8 * ITEM_MAX, None))))
 }
 
-fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
-    machine_of(Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1))
+fn machine_with(budget: &Arc<LinkBudget>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
+    machine_of(Links::new(preamble().freeze(), open(), Arc::clone(budget), 1))
 }
 
 fn machine_of(links: Links) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
@@ -208,12 +214,12 @@ fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message
 }
 
 /// Accepts the next link and serves it with a machine that has this budget. Returns the machine and what it records.
-async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>, features: Option<u64>) -> Served {
+async fn answer_next(listener: &TcpListener, budget: &Arc<LinkBudget>) -> Served {
     let (mut stream, _from) = listener.accept().await.expect("a link");
     let (hello, rest) = handshake(&mut stream, "test").await.expect("one of ours");
-    let (answering, notes) = machine_with(budget, features);
+    let (answering, notes) = machine_with(budget);
     let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().expect("a permit");
-    let caller = caller(features.unwrap_or(hello.features));
+    let caller = caller(hello.features);
     serve(&answering, stream.into_std().expect("a socket"), caller, rest, permit);
     (notes, answering)
 }
@@ -293,7 +299,7 @@ fn strangers_are_turned_away() {
         encode_preamble(&Preamble::new("other", NodeName::new("n1").expect("legal"), 1), &mut bytes);
         bytes
     };
-    for hello in [&b"get a\r\n"[..], b"", &preamble()[..20], &other_cluster] {
+    for hello in [&b"get a\r\n"[..], b"", &preamble()[..20], &other_cluster, &preamble_with(OLD_FEATURES)] {
         on_one_thread(async {
             let (listener, address) = listener().await;
             let mut stranger = TcpStream::connect(address).await.expect("a connection");
@@ -339,7 +345,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         // The budget fits one of the large messages at a time.
         let budget = Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)));
         let (requester, notes) =
-            machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 64 * ITEM_MAX, None))), None);
+            machine_with(&Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, 64 * ITEM_MAX, None))));
         let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000, 40_000, 200_000];
         for (id, size) in sizes.iter().enumerate() {
             assert!(send_request(&requester, address, &large(id as u64, *size)));
@@ -347,7 +353,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         for id in 100..200 {
             assert!(send_request(&requester, address, &request(id)));
         }
-        let (_seen, _link) = answer_next(&listener, &budget, None).await;
+        let (_seen, _link) = answer_next(&listener, &budget).await;
         until(|| notes.borrow().replies.len() == sizes.len() + 100).await;
         let notes = notes.borrow();
         let position = |id: u64| notes.replies.iter().position(|reply| reply.0 == id).expect("answered");
@@ -365,24 +371,19 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
 #[test]
 fn requests_that_fit_one_frame_keep_their_order_whatever_their_size() {
     on_one_thread(async {
-        // With a fraction of a second, the first request and all behind it wait for the peer's features.
-        for expiry in [Expiry::NEVER, Expiry::at_millis(1_800_000_000_001)] {
-            let (listener, address) = listener().await;
-            let (requester, notes) = machine();
-            let sizes = [20_000, 250_000, 10, 9000, 40_000, 3000].repeat(10);
-            for (id, size) in (0..).zip(&sizes) {
-                let expiry = if id == 0 { expiry } else { Expiry::NEVER };
-                assert!(send_request(&requester, address, &ending(id, *size, expiry)));
-            }
-
-            let (seen, _link) =
-                answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None)
-                    .await;
-            until(|| notes.borrow().replies.len() == sizes.len()).await;
-
-            let sent = (0..).zip(sizes).map(|(id, size)| (RequestId(id), Bytes::from(vec![id as u8; size])));
-            assert!(seen.take().values.into_iter().eq(sent));
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        let sizes = [20_000, 250_000, 10, 9000, 40_000, 3000].repeat(10);
+        for (id, size) in (0..).zip(&sizes) {
+            assert!(send_request(&requester, address, &large(id, *size)));
         }
+
+        let (seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
+        until(|| notes.borrow().replies.len() == sizes.len()).await;
+
+        let sent = (0..).zip(sizes).map(|(id, size)| (RequestId(id), Bytes::from(vec![id as u8; size])));
+        assert!(seen.take().values.into_iter().eq(sent));
     });
 }
 
@@ -394,8 +395,7 @@ fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
         assert!(send_request(&requester, address, &large(1, 10_000_000)));
         assert!(send_request(&requester, address, &large(2, 400_000)));
         let (seen, _link) =
-            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(1024 * 1024, 1024 * 1024, None))), None)
-                .await;
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(1024 * 1024, 1024 * 1024, None)))).await;
         until(|| notes.borrow().replies.len() == 2).await;
         assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
         assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([2]));
@@ -429,7 +429,7 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
         let mut newer = TcpStream::connect(address).await.expect("a connection");
         newer.write_all(&bytes).await.expect("sent");
         let _link =
-            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
         let (mut received, mut replies) = (BytesMut::new(), Vec::new());
         while decode_preamble(&mut received).expect("a preamble").is_none() {
             assert!(newer.read_buf(&mut received).await.expect("readable") > 0);
@@ -452,7 +452,7 @@ fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
         let budget = Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)));
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &large(1, ITEM_MAX)));
-        let (seen, link) = answer_next(&listener, &budget, None).await;
+        let (seen, link) = answer_next(&listener, &budget).await;
         until(|| notes.borrow().moves > 8).await;
         link.reactor.drop_tasks();
         until(|| notes.borrow().lost == 1).await;
@@ -462,109 +462,61 @@ fn a_link_that_breaks_leaves_nothing_of_what_was_half_sent() {
 }
 
 #[test]
-fn peers_of_an_earlier_release_get_whole_frames_or_a_refusal() {
+fn a_peer_of_an_old_release_is_reported_and_gets_no_request() {
     on_one_thread(async {
         let (listener, address) = listener().await;
         let (requester, notes) = machine();
-        // An earlier release says nothing before its first reply.
-        assert!(send_request(&requester, address, &request(9)));
-        assert!(send_request(&requester, address, &large(1, 3_000_000)));
-        assert!(send_request(&requester, address, &large(2, 9_000_000)));
-        let (seen, _link) =
-            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), Some(0))
-                .await;
-        until(|| notes.borrow().replies.len() == 3).await;
-        assert_eq!((notes.borrow().refused, notes.borrow().lost), (1, 0));
-        assert!(seen.borrow().values.iter().map(|(id, _)| id.0).eq([1]));
+        assert!(send_request(&requester, address, &request(1)));
+        assert!(send_request(&requester, address, &large(2, 3_000_000)));
+
+        let (mut stream, _from) = listener.accept().await.expect("a link");
+        let (_hello, mut received) = handshake(&mut stream, "test").await.expect("one of ours");
+        stream.write_all(&preamble_with(OLD_FEATURES)).await.expect("sent");
+        while stream.read_buf(&mut received).await.expect("readable") > 0 {}
+
+        assert_eq!(received.len(), 0);
+        assert_eq!(
+            (notes.borrow().lost, &notes.borrow().old_releases[..]),
+            (1, &[NodeName::new("n1").expect("legal")][..])
+        );
     });
 }
 
 #[test]
-fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
+fn acknowledgements_are_batched() {
     on_one_thread(async {
         let (listener, address) = listener().await;
-        for (features, kinds) in
-            [(FRAGMENTS | ACKNOWLEDGEMENTS, vec![0x88]), (FRAGMENTS, vec![0x83; 3]), (0, vec![0x83; 3])]
-        {
-            let mut stream = TcpStream::connect(address).await.expect("a link");
-            let mut requests = BytesMut::new();
-            let name = NodeName::new("n2").expect("legal");
-            encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut requests);
-            for id in 1..4 {
-                encode(confirm(id), &mut requests).expect("it fits");
-            }
-            stream.write_all(&requests).await.expect("sent");
-            let (_seen, link) =
-                answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None)
-                    .await;
-            let mut heard = BytesMut::new();
-            // Beside the preamble, which an older release does not get.
-            let said = |heard: &[u8]| frames(heard).map(|kinds| kinds.into_iter().filter(|kind| *kind != 0).collect());
-            while said(&heard).is_none_or(|heard: Vec<u8>| heard.len() < kinds.len()) {
-                assert!(stream.read_buf(&mut heard).await.expect("bytes") > 0);
-            }
-            assert_eq!(said(&heard), Some(kinds), "features {features}");
-            link.reactor.drop_tasks();
+        let mut requests = preamble();
+        for id in 1..4 {
+            encode(confirm(id), &mut requests).expect("it fits");
         }
+        let mut stream = TcpStream::connect(address).await.expect("a link");
+        stream.write_all(&requests).await.expect("sent");
+        let _link =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
+
+        let mut heard = BytesMut::new();
+        while frames(&heard).is_none_or(|kinds| kinds.len() < 2) {
+            assert!(stream.read_buf(&mut heard).await.expect("bytes") > 0);
+        }
+        assert_eq!(frames(&heard), Some(vec![0x00, 0x88]), "the preamble, and one frame for all");
     });
 }
 
 #[test]
-fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
+fn the_first_requests_of_a_link_keep_their_milliseconds() {
     on_one_thread(async {
-        let (exact, whole) = (Expiry::at_millis(1_800_000_000_001), Expiry::at(1_800_000_001));
-        for (features, second) in [(None, exact), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), whole)] {
-            let (listener, address) = listener().await;
-            let (requester, notes) = machine();
-            // All before the peer has said a word; the last does not overtake the one before it.
-            for (id, ends) in [(1, whole), (2, exact), (3, Expiry::NEVER)] {
-                assert!(send_request(&requester, address, &ending(id, 10, ends)));
-            }
-            let (seen, _link) = answer_next(
-                &listener,
-                &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))),
-                features,
-            )
-            .await;
-            until(|| notes.borrow().replies.len() == 3).await;
-            assert_eq!(seen.borrow().ends, [whole, second, Expiry::NEVER]);
-            assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
-            until(|| notes.borrow().replies.len() == 4).await;
-            assert_eq!(seen.borrow().ends.last(), Some(&second), "in fragments");
+        let exact = Expiry::at_millis(1_800_000_000_001);
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        for (id, size) in [(1, 10), (2, 3_000_000)] {
+            assert!(send_request(&requester, address, &ending(id, size, exact)));
         }
-    });
-}
 
-#[test]
-fn only_a_peer_that_is_known_to_support_partial_entries_gets_them() {
-    on_one_thread(async {
-        for (features, complete) in [(None, 1), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), 2)] {
-            let (listener, peer) = listener().await;
-            let (requester, notes) = machine();
-            let send_partial = |id| {
-                let Message::Request(id, Request::Replicate(replicate)) = large(id, 10) else { unreachable!() };
-                let omission = Omission { range: 0..10, base: None, allows_witness: true };
-                assert!(send(&requester, peer, |outbox| outbox.push_partial(&PartialSend {
-                    peer,
-                    id,
-                    replicate,
-                    omission
-                })));
-            };
-
-            send_partial(1);
-            let (seen, _link) = answer_next(
-                &listener,
-                &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))),
-                features,
-            )
-            .await;
-            until(|| notes.borrow().replies.len() == 1).await;
-
-            send_partial(2);
-            until(|| notes.borrow().replies.len() == 2).await;
-            assert_eq!(seen.borrow().values.len(), complete);
-        }
+        let (seen, _link) =
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
+        until(|| notes.borrow().replies.len() == 2).await;
+        assert_eq!(seen.borrow().ends, [exact; 2]);
     });
 }
 
@@ -577,7 +529,7 @@ fn every_acknowledgement_of_a_frame_is_heard() {
             assert!(send_request(&requester, address, &confirm(id << 20)));
         }
         let (_seen, _link) =
-            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
         until(|| notes.borrow().replies.len() == 5000).await;
         assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
     });
@@ -592,7 +544,7 @@ fn writes_that_arrive_together_are_prefetched_in_groups_before_they_are_delivere
         assert!(send_request(&requester, address, &request(1000)));
         (0..count as u64).for_each(|id| assert!(send_request(&requester, address, &large(id, 10))));
         let (seen, _link) =
-            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None))), None).await;
+            answer_next(&listener, &Arc::new(LinkBudget::new(BufferLimits::new(ITEM_MAX, ITEM_MAX, None)))).await;
         until(|| notes.borrow().replies.len() == 1 + count).await;
         let groups = seen.borrow_mut().prefetches.split_off(0);
         assert!(groups.len() >= 2 && groups.iter().all(|(size, _)| *size <= PREFETCH_KEYS_MAX), "{groups:?}");

@@ -254,7 +254,7 @@ pub struct Cluster {
     terms: BTreeMap<Partition, BTreeSet<Ballot>>,
     /// Each node's wall clock offset in milliseconds. A running node notices a change within a second.
     pub skew_ms: Vec<i64>,
-    /// What each node supports. With the features of a release, it sends and accepts only that release's messages.
+    /// What each node supports. With the features of a release, it refuses the requests that came later.
     pub features: Vec<Features>,
     /// How much faster than true time each node's monotonic clock runs, in parts per million, from its next start on.
     pub drift_ppm: Vec<i64>,
@@ -1299,9 +1299,7 @@ impl Cluster {
                 Effect::Answer(link, message) => self.reply(node, link, message),
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
-                        self.send_encoded(from, peer, usize::MAX, |features, out| {
-                            wire::encode_replicate(id, &replicate, features, out)
-                        });
+                        self.send_encoded(from, peer, usize::MAX, |out| wire::encode_replicate(id, &replicate, out));
                     }
                 }
                 Effect::SendPartial(send) => self.send_partial(from, *send),
@@ -1374,9 +1372,7 @@ impl Cluster {
     }
 
     fn reply(&mut self, node: usize, link: LinkId, message: Message) {
-        let Some(to) = self.link_owners.get(&link) else { return };
-        let features = self.shared_features(node, to.node);
-        self.answer(node, link, &one_frame(|out| wire::encode(message, features, out)));
+        self.answer(node, link, &one_frame(|out| wire::encode(message, out)));
     }
 
     fn answer(&mut self, node: usize, link: LinkId, bytes: &BytesMut) {
@@ -1404,13 +1400,11 @@ impl Cluster {
 
         // TCP never delivers twice, and a write is the only frame that is not idempotent.
         let copies_max = if matches!(message, Message::Request(_, Request::Write(_))) { 1 } else { usize::MAX };
-        self.send_encoded(from, peer, copies_max, |features, out| wire::encode(message, features, out));
+        self.send_encoded(from, peer, copies_max, |out| wire::encode(message, out));
     }
 
     fn send_partial(&mut self, from: ThreadAddr, PartialSend { peer, id, replicate, omission }: PartialSend) {
-        self.send_encoded(from, peer, usize::MAX, |features, out| {
-            wire::encode_partial(id, &replicate, &omission, features, out)
-        });
+        self.send_encoded(from, peer, usize::MAX, |out| wire::encode_partial(id, &replicate, &omission, out));
     }
 
     fn send_encoded(
@@ -1418,11 +1412,10 @@ impl Cluster {
         from: ThreadAddr,
         peer: SocketAddr,
         copies_max: usize,
-        encode: impl FnOnce(Features, &mut BytesMut) -> Encoded,
+        encode: impl FnOnce(&mut BytesMut) -> Encoded,
     ) {
         let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
-        let features = self.shared_features(from.node, to);
-        self.send_frame(from, to, one_frame(|out| encode(features, out)), copies_max);
+        self.send_frame(from, to, one_frame(encode), copies_max);
     }
 
     fn send_frame(&mut self, from: ThreadAddr, to: usize, bytes: BytesMut, copies_max: usize) {

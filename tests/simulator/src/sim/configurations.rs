@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use memring_engine::report::reads_and_store_stats;
 use memring_engine::state::{Levels, UnmetPolicy};
-use memring_messages::RELEASES;
+use memring_messages::Features;
 use memring_protocol::text::Response;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -208,8 +208,7 @@ impl Configuration {
         cluster.batches_gets = true;
         cluster.node_options = self.nodes.iter().cloned().map(Some).collect();
 
-        let (_, features) = RELEASES[RELEASES.len() - 1];
-        cluster.features[..self.released_nodes].fill(features);
+        cluster.features[..self.released_nodes].fill(Features::V0_6);
 
         // The pressure drops values at random only if all nodes may drop them.
         MemoryPressure::prepare(&mut cluster, self.memory, seed);

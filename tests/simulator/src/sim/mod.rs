@@ -13,7 +13,7 @@
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
-//!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability,
+//!            disk_runs, single_copy, planned_operations, collisions, connection_order, availability,
 //!            configurations, wrong_clocks, outages (longer than every timer, of any number of nodes)
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
@@ -40,7 +40,6 @@ pub mod key_pool;
 pub mod leases;
 pub mod measurements;
 pub mod meta;
-pub mod mixed_releases;
 pub mod neighbours;
 pub mod network;
 pub mod node_options;

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_engine::control::{RemovalError, RemovalPlan};
-use memring_messages::Features;
 use memring_protocol::level::majority;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::text::Response;
@@ -29,7 +28,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const MARKERS: usize = 20;
 
 /// The cases that a long run of seeds must cover.
-pub const COVERAGE: [&str; 8] = [
+pub const COVERAGE: [&str; 7] = [
     "removed after a crash",
     "removed while cut off",
     "forced, one survivor",
@@ -37,7 +36,6 @@ pub const COVERAGE: [&str; 8] = [
     "leave taken back",
     "left and joined again",
     "cancelled with a member down",
-    "cancelled beside an earlier release",
 ];
 
 /// Requests the removal of these nodes from the node `through`.
@@ -204,9 +202,6 @@ impl RemovalRun {
             self.record("cancelled with a member down");
             self.cluster.freeze(other);
             self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
-        } else if fault == 1 && self.cluster.memory() == Memory::Free {
-            self.record("cancelled beside an earlier release");
-            self.cluster.features[other] = Features::CURRENT.without(Features::RING_VOTES);
         }
         self.maybe_storm();
         self.cluster.drain(node);

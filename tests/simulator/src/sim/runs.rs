@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use memring_engine::report::node_stats;
-use memring_messages::Features;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -101,17 +100,6 @@ pub(super) fn random_cluster(
     memory: Memory,
     value_segments: Option<u32>,
 ) -> (Cluster, FaultInjector) {
-    random_cluster_of(&[], random, seed, memory, value_segments)
-}
-
-/// Like [`random_cluster`]. The first nodes have the features of `older` releases.
-pub(super) fn random_cluster_of(
-    older: &[Features],
-    random: &mut StdRng,
-    seed: u64,
-    memory: Memory,
-    value_segments: Option<u32>,
-) -> (Cluster, FaultInjector) {
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
     let hint_memory_bytes = random_hint_memory(random);
@@ -134,7 +122,6 @@ pub(super) fn random_cluster_of(
         options.item_bytes_max = LARGE_ITEM_BYTES_MAX;
     }
     let mut cluster = Cluster::new(options, seed);
-    cluster.features[..older.len()].copy_from_slice(older);
     cluster.batches_gets = true;
     MemoryPressure::prepare(&mut cluster, memory, seed);
     for disk in &mut cluster.disks {

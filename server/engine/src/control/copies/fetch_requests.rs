@@ -7,11 +7,11 @@
 //! - A *refetch* lists tokens and versions, and these entries come without their values. It is for *unverified* values,
 //!   which a crash has left on disk without their keys. Such a value is served only after a source has sent its key and
 //!   version, so nothing comes back that was overwritten, deleted or flushed.
-//! - A *plain fetch*, which every release knows, has one digest per partition. If that differs, all entries are sent.
+//! - A *plain fetch* has one digest per partition. If that differs, all entries are sent.
 
 use memring_cluster::now::Now;
 use memring_cluster::recovery::{CopyState, Recovery};
-use memring_messages::{Features, Request};
+use memring_messages::Request;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
 use memring_protocol::message::{DeltaRequest, FetchRange, FetchRequest, RefetchRequest};
@@ -71,7 +71,7 @@ impl FetchPlanner<'_> {
 
         // A delta request cannot name unverified values. Those of a saved copy were verified when it was loaded.
         let has_unverified = || cursors.iter().any(|(partition, _)| self.has_unverified_values(*partition));
-        if self.source_lacks(Features::DELTAS) || (provenance.is_none() && has_unverified()) {
+        if provenance.is_none() && has_unverified() {
             return self.plan_without_delta(cursors, pending);
         }
 
@@ -85,8 +85,7 @@ impl FetchPlanner<'_> {
         let ranges: Vec<FetchRange> = cursors.into_iter().map(|cursor| self.fetch_range(cursor)).collect();
         let mut fetch = FetchRequest { epoch: self.shared.topology().epoch(), ranges: ranges.clone() };
 
-        let can_refetch = self.shared.store.has_disks() && !self.source_lacks(Features::DISKS);
-        let known = if can_refetch { self.known_versions(&ranges) } else { KnownVersions::default() };
+        let known = if self.shared.store.has_disks() { self.known_versions(&ranges) } else { KnownVersions::default() };
 
         let request = if known.entries.is_empty() {
             Request::Fetch(fetch)
@@ -149,9 +148,5 @@ impl FetchPlanner<'_> {
 
     fn has_unverified_values(&self, partition: Partition) -> bool {
         !self.shared.store.disk_values().unverified(partition, Token(0), 1).is_empty()
-    }
-
-    fn source_lacks(&self, feature: Features) -> bool {
-        self.shared.features.lacks(&self.shared.topology(), self.source, feature)
     }
 }

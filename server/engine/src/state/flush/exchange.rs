@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use memring_messages::{Features, Request};
+use memring_messages::Request;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -41,7 +41,9 @@ impl Flushes<'_> {
 
         let own = self.shared.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
-        let support = self.shared.features.of_members(&self.shared.topology(), Features::PREFIX_FLUSHES);
+        let topology = self.shared.topology();
+        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        let support = members.iter().map(|member| (member.slot, true)).collect();
 
         // The flush state is read after the table, so that it covers what the table has dropped for it.
         let flush = self.shared.store.flush();

@@ -35,13 +35,4 @@ impl PeerFeatures {
     pub(crate) fn lacks(&self, topology: &Topology, slot: Slot, feature: Features) -> bool {
         self.supports(topology, slot, feature) == Some(false)
     }
-
-    /// The members whose features are known, and whether each supports `feature`.
-    pub(crate) fn of_members(&self, topology: &Topology, feature: Features) -> Vec<(Slot, bool)> {
-        let Some(layout) = topology.layout() else { return Vec::new() };
-        let known = self.0.lock();
-
-        let members = layout.config.members.iter();
-        members.filter_map(|member| Some((member.slot, known.get(&member.name)?.supports(feature)))).collect()
-    }
 }

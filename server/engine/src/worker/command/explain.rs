@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{Features, Reply, Request};
+use memring_messages::{Reply, Request};
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_protocol::version::Slot;
@@ -66,7 +66,6 @@ impl ExplainOps {
 
         let answer = match reply {
             Some(Reply::Explain(report)) => MemberAnswer::Report(*report),
-            _ if ctx.shared.features.lacks(ctx.topology, from, Features::REPORTS) => MemberAnswer::Unsupported,
             _ => MemberAnswer::Silent,
         };
 

@@ -5,13 +5,13 @@
 //! that is up has the flush or has been silent for over a second, and that a majority of the replicas of every
 //! partition has it. A member that is down learns of it when it returns.
 //!
-//! The probe of a prefix flush also collects the members' pending prefix flushes, and checks that all support them.
+//! The probe of a prefix flush also collects the members' pending prefix flushes.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use memring_cluster::quorum::Slots;
-use memring_messages::{Features, Reply, Request};
+use memring_messages::{Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::Position;
 use memring_protocol::flush::{FlushState, PacedFlush};
@@ -23,7 +23,6 @@ use memring_protocol::text::Response;
 use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use super::Commands;
-use super::flush_support::SupportCheck;
 use super::members::reachable_others;
 use crate::effect::{Effect, Ticket};
 use crate::state::flush::FLUSH_SYNC_TTL;
@@ -95,7 +94,6 @@ pub(crate) struct FlushOp {
     acked: Slots,
     waiting: Slots,
     round: FlushRound,
-    support: SupportCheck,
 }
 
 impl Commands {
@@ -126,16 +124,14 @@ impl Commands {
         let highest = ctx.shared.clock.latest();
         let acked = Slots::from_slice(&[me]);
 
-        let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix { .. }) {
-            support.on_report(&ctx.shared.features.of_members(ctx.topology, Features::PREFIX_FLUSHES));
             ctx.shared.flushes().prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
 
         let round = FlushRound::Probe;
-        let flush = FlushOp { ticket, schedule, sender, highest, needed, members, acked, waiting, round, support };
+        let flush = FlushOp { ticket, schedule, sender, highest, needed, members, acked, waiting, round };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
         self.send_flush_round(ctx, id, &probe);
@@ -180,11 +176,9 @@ impl Commands {
             }
             Some(Reply::Prefixes(reply)) if round == FlushRound::Probe => {
                 ctx.shared.flushes().merge_prefix_reply(&reply);
-                flush.support.on_report(&reply.support);
                 flush.highest = flush.highest.max(reply.latest);
                 flush.acked.push(from);
             }
-            Some(Reply::Control(ControlReply::Refused(_))) => flush.support.on_refused(from),
             Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
                 flush.acked.push(from);
                 self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
@@ -210,9 +204,6 @@ impl Commands {
     /// Ends the current round, after all replies or at its timeout: starts the commit round, or answers the client.
     pub(crate) fn end_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.get(id) else { return };
-        if let Some(refusal) = ctx.topology.layout().and_then(|layout| flush.unsupported(layout)) {
-            return self.refuse_flush(ctx, id, refusal);
-        }
 
         if flush.acked.len() < flush.needed || flush.round == FlushRound::Commit {
             self.finish_flush(ctx, id);
@@ -309,22 +300,6 @@ impl FlushOp {
         for &slot in &self.waiting {
             ctx.call(slot, Purpose::FlushProbe(id), Request::LogFlush(notice.clone()));
         }
-    }
-
-    /// Returns why the members cannot apply this prefix flush, at the end of its probe round.
-    fn unsupported(&self, layout: &Layout) -> Option<String> {
-        if self.round == FlushRound::Commit || !matches!(self.schedule, FlushSchedule::Prefix { .. }) {
-            return None;
-        }
-        if let Some(refusal) = self.support.earlier_release(&layout.config, &self.acked) {
-            return Some(refusal);
-        }
-
-        // Without a majority, the missing quorum is the better explanation.
-        if self.acked.len() < self.needed {
-            return None;
-        }
-        self.support.unknown_release(&layout.config, &self.acked)
     }
 }
 

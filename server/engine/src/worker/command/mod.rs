@@ -12,7 +12,6 @@ mod explain;
 mod extension;
 mod feed;
 mod flush;
-mod flush_support;
 mod members;
 mod merge;
 mod meta;

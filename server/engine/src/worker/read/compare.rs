@@ -179,8 +179,6 @@ impl<M> Reads<M> {
 
         match reply {
             Some(Reply::Compare(true)) => {}
-            // An older release says only whether all versions agree.
-            Some(Reply::Compare(false)) => self.gather(ctx, id, rows.clone(), None),
             Some(Reply::Differences(indexes)) => {
                 let differing = indexes.iter().filter_map(|index| rows.get(usize::from(*index)).copied()).collect();
                 self.gather(ctx, id, differing, None);

@@ -6,7 +6,7 @@
 //! - The [`TermRange`](memring_messages::TermRange) keeps a late attempt from being ordered after its retry.
 //! - The [`AttemptStamp`] does the same for a write at level one, which has no leader.
 
-use memring_messages::{AttemptStamp, Features, WriteId, WriteRequest};
+use memring_messages::{AttemptStamp, WriteId, WriteRequest};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, round_at};
 
 use super::operation::{WriteOp, is_unordered, may_retry};
@@ -39,13 +39,6 @@ pub(super) fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destin
 
     allow_current_terms(ctx, write);
     write.short_write = offer_short_write(ctx, write, destination.slot);
-
-    // Beside a replica of an older release, a retry with an id could only end in doubt. A single command is repeated
-    // instead. A batch keeps its id, because it must not run twice.
-    let is_single_command = write.mutations.one().is_some();
-    if is_single_command && write.may_have_run_before() && has_replica_without_ids(ctx, write) {
-        write.id = WriteId::NONE;
-    }
 
     WriteRequest {
         id: write.id,
@@ -87,12 +80,6 @@ fn offer_short_write<P>(ctx: &Context<'_>, write: &WriteOp<P>, leader: Slot) -> 
     }
 
     ShortWrite::offer(ctx, &write.key, write.mutations.one()?, write.copies_requested)
-}
-
-#[cold]
-fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
-    let replicas = ctx.current_replicas(write.key.partition());
-    replicas.iter().any(|slot| ctx.shared.features.lacks(ctx.topology, *slot, Features::WRITE_IDS))
 }
 
 /// Stamps a set or delete at level one that goes to another node. One with an id needs no stamp.

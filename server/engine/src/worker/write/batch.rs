@@ -62,7 +62,7 @@ pub(crate) fn replicas_take_batches(ctx: &Context<'_>, partition: Partition) -> 
 
     let replicas = layout.all_replicas(partition);
     replicas.iter().copied().filter(|slot| Some(*slot) != topology.me()).all(|peer| {
-        match shared.features.supports(topology, peer, Features::BATCHES) {
+        match shared.features.supports(topology, peer, Features::V0_6) {
             Some(is_supported) => is_supported,
             // This node has never reached the peer. If one that is down counted as an older release, a restart during
             // an outage would end all batching.

@@ -132,9 +132,8 @@ fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome:
 
     // Otherwise the write has the stamp of its last attempt, unless an earlier release has made one of its own. A delete
     // that first found nothing has come to this node's copy already.
-    let has_attempt_stamp = || {
-        is_unordered(write) && ctx.shared.features.supports(ctx.topology, from, Features::ATTEMPT_STAMPS) == Some(true)
-    };
+    let has_attempt_stamp =
+        || is_unordered(write) && ctx.shared.features.supports(ctx.topology, from, Features::V0_6) == Some(true);
     let has_changed = matches!(outcome, MutationOutcome::Stored { .. } | MutationOutcome::Deleted);
     if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {
         return apply_stamped(ctx, &write.key, mutation, write.stamp);

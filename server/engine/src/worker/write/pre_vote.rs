@@ -40,7 +40,7 @@ impl PendingPreVote {
                 continue;
             }
 
-            if ctx.shared.features.supports(ctx.topology, slot, Features::PARTIAL_FAILURES) != Some(true) {
+            if ctx.shared.features.supports(ctx.topology, slot, Features::V0_6) != Some(true) {
                 needed = needed.saturating_sub(1);
             } else if ctx.call(slot, Purpose::PreVote(id), Request::PreVote(vote)) {
                 waiting.push(slot);

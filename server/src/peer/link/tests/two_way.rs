@@ -1,7 +1,7 @@
 //! Links that carry requests in both directions, between two machines that know each other's names.
 
 use litemap::LiteMap;
-use memring_protocol::frame::{LinkRing, TWO_WAY};
+use memring_protocol::frame::LinkRing;
 use memring_protocol::ring::RingId;
 
 use super::*;
@@ -180,14 +180,12 @@ fn two_sides_that_have_dialled_each_other_settle_on_one_link_and_lose_both_toget
 }
 
 #[test]
-fn the_links_of_earlier_releases_and_of_control_threads_are_not_adopted() {
-    for (removed, added) in [(TWO_WAY, 0), (0, CONTROL_LINK)] {
-        on_one_thread(async {
-            let [dialler, acceptor] = pair_with(&Config::default(), |all| all & !removed | added).await;
-            dialler.connect(&acceptor).await;
-            assert!(!acceptor.has_link_to(&dialler));
-        });
-    }
+fn the_links_of_control_threads_are_not_adopted() {
+    on_one_thread(async {
+        let [dialler, acceptor] = pair_with(&Config::default(), |all| all | CONTROL_LINK).await;
+        dialler.connect(&acceptor).await;
+        assert!(!acceptor.has_link_to(&dialler));
+    });
 }
 
 #[test]

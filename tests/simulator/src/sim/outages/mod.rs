@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use memring_cluster::membership::{JoinKind, JoinList};
 use memring_engine::state::{Levels, Namespace, UnmetPolicy};
-use memring_messages::RELEASES;
+use memring_messages::Features;
 use memring_protocol::level::Level;
 use memring_protocol::ring::RingId;
 use rand::rngs::StdRng;
@@ -153,8 +153,7 @@ fn start_cluster(random: &mut StdRng, seed: u64, variation: Variation) -> Cluste
         cluster.node_options[node] = Some(variation.draw_options(random, &cluster));
     }
     if variation.has_released_node {
-        let (_, features) = RELEASES[RELEASES.len() - 1];
-        cluster.features[0] = features;
+        cluster.features[0] = Features::V0_6;
     }
 
     LevelOneClients::watch_terms(&mut cluster);
