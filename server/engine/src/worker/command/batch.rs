@@ -22,7 +22,7 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::runtime::watch::PriorState;
-use crate::worker::write::{BatchResult, EndedBatch, EndedWrite, WriteResult, WriteTarget, replicas_take_batches};
+use crate::worker::write::{BatchResult, EndedBatch, EndedWrite, WriteResult, WriteTarget};
 
 /// The most bytes of values in a batch, so that it fits one frame and holds up no other message for long.
 const VALUE_BYTES_MAX: usize = 256 * 1024;
@@ -99,7 +99,7 @@ impl Commands {
 
         let last_write = tickets.iter().rposition(|ticket| !self.deferred.operation(*ticket).is_read());
         tickets.truncate(last_write.map_or(0, |last| last + 1));
-        if tickets.len() < len_min || !replicas_take_batches(ctx, key.partition()) {
+        if tickets.len() < len_min {
             return false;
         }
 

@@ -1,13 +1,10 @@
-//! The coordinator's side of a batch: whether the replicas can take one, and what its end means for each command.
+//! The coordinator's side of a batch: what its end means for each command.
 //!
 //! Everything else treats a batch as one write, with one id and one version: see "Batches" in docs/internals/design.md.
 
-use memring_messages::Features;
-use memring_protocol::key::Partition;
 use memring_protocol::message::MutationOutcome;
 
 use super::operation::{WriteOp, WriteResult, after_doubt};
-use crate::worker::runtime::context::Context;
 
 /// A finished batch, for its parent.
 #[derive(Debug)]
@@ -53,20 +50,4 @@ impl BatchResult {
     fn same_for_all<P>(write: &WriteOp<P>, result: WriteResult) -> Self {
         Self::PerCommand(vec![result; write.mutations.all().len()])
     }
-}
-
-/// Whether every replica that could become the partition's leader can order a batch.
-pub(crate) fn replicas_take_batches(ctx: &Context<'_>, partition: Partition) -> bool {
-    let Context { shared, topology, .. } = *ctx;
-    let Some(layout) = topology.layout() else { return false };
-
-    let replicas = layout.all_replicas(partition);
-    replicas.iter().copied().filter(|slot| Some(*slot) != topology.me()).all(|peer| {
-        match shared.features.supports(topology, peer, Features::V0_6) {
-            Some(is_supported) => is_supported,
-            // This node has never reached the peer. If one that is down counted as an older release, a restart during
-            // an outage would end all batching.
-            None => !topology.is_up(peer),
-        }
-    })
 }

@@ -48,11 +48,11 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use self::absent_delete::{EarlyReply, record_early_reply, redirect_delete, send_to_others};
 use self::attempt::{begin_attempt, new_id};
-pub(crate) use self::batch::{BatchResult, EndedBatch, replicas_take_batches};
+pub(crate) use self::batch::{BatchResult, EndedBatch};
 use self::leader::{Leader, WriteOrigin};
 pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
 use self::operation::{WRITE_TIMEOUT, after_doubt, extra_timeout, is_unordered, may_retry};
-use self::outcome::{BATCH_DECLINED, Outcome};
+use self::outcome::Outcome;
 use self::own_copy::OwnCopyFetch;
 use self::takeover::{RelayedAttempt, nominate};
 use self::target::{choose_destination, has_no_destination, lacks_replicas};
@@ -184,12 +184,6 @@ impl<P> Writes<P> {
         let Some(write) = self.writes.get_mut(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.peers.is_partition_silent(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
-        }
-        let is_batch = matches!(write.mutations, Mutations::Batch(_));
-        if is_batch && !replicas_take_batches(ctx, write.key.partition()) {
-            // An older release has become a replica since the batch began. That has the effect of a leader's refusal.
-            let Some(write) = self.writes.close(id, ctx) else { return };
-            return self.end(write, WriteResult::Done(BATCH_DECLINED));
         }
 
         let Some(destination) = choose_destination(ctx, write) else {
