@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{Features, ReadKeys, ReadRequest, Reply, Request};
+use memring_messages::{ReadKeys, ReadRequest, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::level::majority;
 use memring_protocol::message::{ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult};
@@ -130,12 +130,11 @@ fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome:
         return apply_stamped(ctx, &write.key, mutation, Stamp(*token));
     }
 
-    // Otherwise the write has the stamp of its last attempt, unless an earlier release has made one of its own. A delete
-    // that first found nothing has come to this node's copy already.
-    let has_attempt_stamp =
-        || is_unordered(write) && ctx.shared.features.supports(ctx.topology, from, Features::V0_6) == Some(true);
+    // Otherwise the write has the stamp of its last attempt, if that went to another node. A delete that first found
+    // nothing has come to this node's copy already.
+    let has_attempt_stamp = is_unordered(write) && Some(from) != ctx.topology.me();
     let has_changed = matches!(outcome, MutationOutcome::Stored { .. } | MutationOutcome::Deleted);
-    if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {
+    if has_changed && write.absent_delete.is_none() && has_attempt_stamp {
         return apply_stamped(ctx, &write.key, mutation, write.stamp);
     }
 
