@@ -12,7 +12,7 @@ use memring_cluster::health::UNREACHABLE_AFTER;
 use memring_cluster::links::LinkMap;
 use memring_cluster::membership::Membership;
 use memring_cluster::now::{Mono, Now};
-use memring_messages::{Features, LinkReport, Request};
+use memring_messages::{LinkReport, Request};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
@@ -166,10 +166,7 @@ impl LinkExchange {
         let mut due = Vec::new();
         for (&slot, exchange) in self.peers.iter() {
             let report = self.report_for(topology, slot);
-            if exchange.is_due(now.mono, &report, delay)
-                && self.shared.peers.can_answer(topology, slot)
-                && self.shared.features.supports(topology, slot, Features::V0_6) == Some(true)
-            {
+            if exchange.is_due(now.mono, &report, delay) && self.shared.peers.can_answer(topology, slot) {
                 due.push((slot, report));
             }
         }
