@@ -7,7 +7,7 @@
 
 use memring_cluster::now::Mono;
 use memring_cluster::quorum::Slots;
-use memring_messages::{Features, Message, PreVote, Reply, Request, WriteRequest};
+use memring_messages::{Message, PreVote, Reply, Request, WriteRequest};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
@@ -34,15 +34,11 @@ impl PendingPreVote {
         let vote = PreVote { partition, candidate: me, promised: ctx.shared.store.replication().promised(partition) };
 
         let mut waiting = Slots::new();
-        let mut needed = majority(replicas.len()) - 1;
+        let needed = majority(replicas.len()) - 1;
         for &slot in replicas.iter().filter(|slot| **slot != me) {
-            if !ctx.shared.peers.can_answer(ctx.topology, slot) {
-                continue;
-            }
-
-            if ctx.shared.features.supports(ctx.topology, slot, Features::V0_6) != Some(true) {
-                needed = needed.saturating_sub(1);
-            } else if ctx.call(slot, Purpose::PreVote(id), Request::PreVote(vote)) {
+            if ctx.shared.peers.can_answer(ctx.topology, slot)
+                && ctx.call(slot, Purpose::PreVote(id), Request::PreVote(vote))
+            {
                 waiting.push(slot);
             }
         }
