@@ -10,7 +10,7 @@ use std::process::Command;
 use bytes::BytesMut;
 use memring_protocol::frame::{Preamble, encode_preamble};
 use memring_protocol::gossip::NodeId;
-use memring_protocol::ring::NodeName;
+use memring_protocol::ring::{NodeName, RingId};
 use memring_tls::{ClientFiles, GossipSeal, Keyring, SecureStream, Session, client_config, server_name};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -221,9 +221,9 @@ fn a_packet_that_is_sent_again_is_refused() {
 }
 
 /// Forges this by what it knows of the nodes, without a seal and with one of another key.
-fn assert_forgery_refused(forge: impl Fn(&[NodeId], &str, u16) -> Vec<Forged>) {
+fn assert_forgery_refused(forge: impl Fn(&[NodeId], &str, RingId, u16) -> Vec<Forged>) {
     let cluster = TlsCluster::start();
-    let plain = forge(&cluster.ids(), CLUSTER, 1000);
+    let plain = forge(&cluster.ids(), CLUSTER, cluster.nodes[0].ring(), 1000);
     let key = Keyring::parse("2".repeat(64).as_bytes()).expect("a key");
     let mut seal = GossipSeal::new(CLUSTER, key, [7; 48]);
     let sealed: Vec<Forged> = plain.iter().map(|(to, packet)| (*to, seal.seal(packet))).collect();
@@ -257,7 +257,7 @@ fn forgeries_would_work_on_nodes_without_keys() {
         let (before, refuted) = (renewals(), Cell::new(0_u16));
         eventually("the second node is missed, and says that it is there", || {
             refuted.set(refuted.get().saturating_add(50));
-            for (to, packet) in forge(&cluster.ids(), CLUSTER, refuted.get()) {
+            for (to, packet) in forge(&cluster.ids(), CLUSTER, cluster.nodes[0].ring(), refuted.get()) {
                 socket.send_to(&packet, to).expect("sent");
             }
             (renewals() > before).then_some(())

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use self::envelope::{
     Envelope, GOSSIP_BYTES_MAX, PACKET_BYTES_MAX, PacketError, PacketFlags, SENT_PACKET_BYTES_MAX,
 };
-pub use self::rings::{MergeNotice, PacketOrigin, Probe, RingListing, RingReport, RingTag};
+pub use self::rings::{MergeNotice, Probe, RingListing, RingReport, RingTag};
 /// Why a gossip message cannot be decoded.
 pub use crate::codec::CodecError as GossipError;
 use crate::codec::{CodecError, decode_limited, encode_limited};
@@ -260,7 +260,7 @@ mod tests {
         let stopping = envelope.seal(&hello);
         assert_eq!([&before, &stopping].map(|bytes| Envelope::is_from_stopping(bytes)), [false, true]);
         assert_eq!([&before, &stopping].map(|bytes| envelope.open(bytes)), [Ok(hello.clone()), Ok(hello)]);
-        assert_eq!((before[1], stopping[1], &before[2..]), (0, 1, &stopping[2..]), "an earlier release reads the same");
+        assert_eq!((before[1], stopping[1], &before[2..]), (0, 1, &stopping[2..]));
     }
 
     #[test]
@@ -269,7 +269,7 @@ mod tests {
         let welcome = Packet::Welcome { from: id("a", 1), known_as: Some(id("b", 1)) };
         let remarks =
             PacketFlags::default().with(PacketFlags::RECENTLY_HEARD, true).with(PacketFlags::STOPPED_CLEANLY, false);
-        let (plain, sealed) = (envelope.seal(&welcome), envelope.seal_with(&welcome, remarks));
+        let (plain, sealed) = (envelope.seal(&welcome), envelope.seal_tagged(&welcome, remarks, RingTag::default()));
         assert_eq!((envelope.open(&sealed), &sealed[2..]), (Ok(welcome), &plain[2..]));
         let said = |bytes: &[u8]| {
             [PacketFlags::RECENTLY_HEARD, PacketFlags::STOPPED_CLEANLY].map(|remark| PacketFlags::of(bytes).has(remark))
@@ -317,25 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn the_bytes_on_the_wire_do_not_change() {
-        let sealed = Envelope::new("memring").seal(&Packet::Hello(id("node-1", 300)));
-        let golden = "d1000197a9e2dbad9b2f00066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
-        assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
-    }
-
-    #[test]
-    fn a_tag_names_the_ring_in_a_kind_that_earlier_releases_refuse() {
+    fn a_tag_names_the_ring() {
         let (envelope, hello) = (Envelope::new("memring"), Packet::Hello(id("node-1", 300)));
         let tag = RingTag { ring: Some(RingId(0x0102)), has_writes: true };
         let sealed = envelope.seal_tagged(&hello, PacketFlags::default(), tag);
         let golden = "d1008197a9e2dbad9b2f00030000000000000102066e6f64652d31fb2c01000a000001fb0a1ffbcb2bfb901f";
         assert_eq!(sealed.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), golden);
-        assert_eq!((envelope.open(&sealed), Envelope::origin(&sealed)), (Ok(hello.clone()), PacketOrigin::Tagged(tag)));
+        assert_eq!((envelope.open(&sealed), Envelope::tag(&sealed)), (Ok(hello), Some(tag)));
         assert!((0..sealed.len()).all(|length| envelope.open(&sealed[..length]).is_err()));
-        let fallback = envelope.seal_with(&hello, PacketFlags::FALLBACK);
-        assert_eq!(Envelope::origin(&fallback), PacketOrigin::Fallback);
-        assert_eq!(fallback[2..], envelope.seal(&hello)[2..]);
-        assert_eq!(Envelope::origin(&envelope.seal(&hello)), PacketOrigin::EarlierRelease);
     }
 
     #[test]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use memring_cluster::membership::{MemberView, Membership, MembershipConfig, MembershipEffect};
 use memring_cluster::now::Mono;
-use memring_protocol::gossip::{Envelope, NodeId, Packet};
-use memring_protocol::ring::MemberState;
+use memring_protocol::gossip::{Envelope, NodeId, Packet, PacketFlags, RingTag};
+use memring_protocol::ring::{MemberState, RingId};
 
 /// A packet and the node that it is for.
 pub(crate) type Forged = (SocketAddr, Vec<u8>);
@@ -31,11 +31,13 @@ struct Simulation {
     silent: Option<SocketAddr>,
     said: Vec<Forged>,
     envelope: Envelope,
+    /// That of the real nodes, which would ignore the packets of another ring.
+    tag: RingTag,
 }
 
 impl Simulation {
     /// They know each other, and the second one has refuted as many suspicions.
-    fn new(ids: &[NodeId], cluster: &str, refuted: u16) -> Self {
+    fn new(ids: &[NodeId], cluster: &str, ring: RingId, refuted: u16) -> Self {
         let node = |id: &NodeId| Membership::new(id.clone(), cluster, MembershipConfig::default(), id.generation);
         let nodes = ids.iter().map(node).collect();
         let mut simulation = Self {
@@ -45,6 +47,7 @@ impl Simulation {
             silent: None,
             said: Vec::new(),
             envelope: Envelope::new(cluster),
+            tag: RingTag { ring: Some(ring), has_writes: false },
         };
         for index in 1..ids.len() {
             simulation.act(index, |node, now, out| node.announce(now, ids[0].peer, out));
@@ -68,8 +71,8 @@ impl Simulation {
         for effect in effects {
             if let MembershipEffect::Send { to, packet } = effect {
                 self.under_way.push_back((from, (to, packet.clone())));
-                // Without a ring tag, as from an earlier release: the real nodes would ignore another ring's packets.
-                self.said.push((to, self.envelope.seal(&self.envelope.open(&packet).expect("its own packet"))));
+                let opened = self.envelope.open(&packet).expect("its own packet");
+                self.said.push((to, self.envelope.seal_tagged(&opened, PacketFlags::default(), self.tag)));
             }
         }
     }
@@ -97,15 +100,15 @@ fn is_alive(member: &MemberView) -> bool {
 }
 
 /// The second of these nodes says goodbye. What is said of it is only news if it is newer than what it has refuted.
-pub(crate) fn leave(ids: &[NodeId], cluster: &str, refuted: u16) -> Vec<Forged> {
-    let mut simulation = Simulation::new(ids, cluster, refuted);
+pub(crate) fn leave(ids: &[NodeId], cluster: &str, ring: RingId, refuted: u16) -> Vec<Forged> {
+    let mut simulation = Simulation::new(ids, cluster, ring, refuted);
     simulation.act(1, Membership::leave);
     simulation.said
 }
 
 /// The others say that the second of these nodes does not answer, and then that it has failed.
-pub(crate) fn accuse(ids: &[NodeId], cluster: &str, refuted: u16) -> Vec<Forged> {
-    let mut simulation = Simulation::new(ids, cluster, refuted);
+pub(crate) fn accuse(ids: &[NodeId], cluster: &str, ring: RingId, refuted: u16) -> Vec<Forged> {
+    let mut simulation = Simulation::new(ids, cluster, ring, refuted);
     let accused = ids[1].peer;
     simulation.silent = Some(accused);
     simulation.until(|nodes| {

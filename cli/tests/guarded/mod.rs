@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
-use memring_protocol::ring::NodeName;
+use memring_protocol::ring::{NodeName, RingId};
 
 use crate::certificates::{Authority, for_days};
 use crate::real::{Client, Node, eventually, memring};
@@ -103,11 +103,19 @@ impl TlsNode {
         values.sum::<Option<u64>>().expect("numbers")
     }
 
-    /// The ring's members that it sees alive and whole.
-    pub(crate) fn healthy_members(&self) -> Vec<String> {
+    fn status(&self) -> serde_json::Value {
         let lines = self.request("config get status");
         let status = lines.iter().find(|line| line.starts_with('{')).expect("JSON");
-        let status: serde_json::Value = serde_json::from_str(status).expect("JSON");
+        serde_json::from_str(status).expect("JSON")
+    }
+
+    pub(crate) fn ring(&self) -> RingId {
+        RingId(u64::from_str_radix(self.status()["ring_id"].as_str().expect("text"), 16).expect("an id"))
+    }
+
+    /// The ring's members that it sees alive and whole.
+    pub(crate) fn healthy_members(&self) -> Vec<String> {
+        let status = self.status();
         let members = status["members"].as_array().expect("members");
         let healthy = members.iter().filter(|member| member["state"] == "alive" && member["synced"] == 1.0);
         healthy.filter_map(|member| Some(member["name"].as_str()?.to_owned())).collect()

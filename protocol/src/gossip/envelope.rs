@@ -7,13 +7,13 @@
 
 use bytes::{Buf, BufMut};
 
-use super::rings::{PacketOrigin, RingTag};
+use super::rings::RingTag;
 use super::{LoadingNotice, Packet, decode_exact};
 use crate::codec::{CodecError, encode_limited};
 use crate::key::Token;
 use crate::ring::RingId;
 
-/// The largest packet that is accepted. Earlier releases send packets of this size.
+/// The largest packet that is accepted.
 pub const PACKET_BYTES_MAX: usize = 1400;
 
 /// The largest packet that is sent. With encryption (49 bytes), UDP (8) and IPv6 (40) it fits an MTU of 1,400, so VXLAN (1,450) and
@@ -27,7 +27,7 @@ const ENVELOPE_BYTES: usize = 11;
 
 const TAG_BYTES: usize = 9;
 
-/// Set in the kind of a packet with a [`RingTag`]. Earlier releases refuse it as an unknown kind.
+/// Set in the kind of a packet with a [`RingTag`].
 const TAGGED: u8 = 1 << 7;
 
 /// The flags of a tag.
@@ -43,7 +43,8 @@ const FEATURES: u8 = 0;
 /// Feature bit: the sender is shutting down. It serves until its copies are safe, and then announces that it stops.
 const STOPPING: u8 = 1;
 
-/// Flags in the feature byte of a packet, mostly for [`Packet::Welcome`]. Earlier releases set none.
+/// Flags in the feature byte of a packet, mostly for [`Packet::Welcome`]. Release 0.6.0 sets bit 5 on its untagged
+/// copies.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PacketFlags(u8);
 
@@ -56,8 +57,6 @@ impl PacketFlags {
     pub const STOPPED_CLEANLY: Self = Self(1 << 3);
     /// The sender has just heard from the generation that the packet names.
     pub const RECENTLY_HEARD: Self = Self(1 << 4);
-    /// On a packet of any kind: see [`PacketOrigin::Fallback`].
-    pub const FALLBACK: Self = Self(1 << 5);
 
     /// Reads the flags of a valid packet.
     pub fn of(bytes: &[u8]) -> Self {
@@ -130,38 +129,22 @@ impl Envelope {
         bytes.get(1).is_some_and(|features| features & STOPPING != 0)
     }
 
-    /// Reads the sender's ring tag from a valid packet, or why it has none.
-    pub fn origin(bytes: &[u8]) -> PacketOrigin {
+    /// Reads the sender's ring tag from a valid packet, if it has one.
+    pub fn tag(bytes: &[u8]) -> Option<RingTag> {
         let is_tagged = bytes.get(2).is_some_and(|kind| kind & TAGGED != 0);
-        match bytes.get(ENVELOPE_BYTES..ENVELOPE_BYTES + TAG_BYTES).filter(|_| is_tagged) {
-            Some(mut tag) => {
-                let (flags, ring) = (tag.get_u8(), RingId(tag.get_u64()));
-                PacketOrigin::Tagged(RingTag {
-                    ring: (flags & HAS_RING != 0).then_some(ring),
-                    has_writes: flags & HAS_WRITES != 0,
-                })
-            }
-            None if PacketFlags::of(bytes).has(PacketFlags::FALLBACK) => PacketOrigin::Fallback,
-            None => PacketOrigin::EarlierRelease,
-        }
+        let mut tag = bytes.get(ENVELOPE_BYTES..ENVELOPE_BYTES + TAG_BYTES).filter(|_| is_tagged)?;
+
+        let (flags, ring) = (tag.get_u8(), RingId(tag.get_u64()));
+        Some(RingTag { ring: (flags & HAS_RING != 0).then_some(ring), has_writes: flags & HAS_WRITES != 0 })
     }
 
-    /// Encodes a packet without a ring tag, as earlier releases expect.
+    /// Encodes a packet of a node that has no ring.
     pub fn seal(&self, packet: &Packet<'_>) -> Vec<u8> {
-        self.seal_with(packet, PacketFlags::default())
+        self.seal_tagged(packet, PacketFlags::default(), RingTag::default())
     }
 
-    /// Like [`Envelope::seal`], with flags.
-    pub fn seal_with(&self, packet: &Packet<'_>, extra_flags: PacketFlags) -> Vec<u8> {
-        self.encode(packet, extra_flags, None)
-    }
-
-    /// Encodes a packet for a node that supports ring tags.
+    /// Encodes a packet.
     pub fn seal_tagged(&self, packet: &Packet<'_>, extra_flags: PacketFlags, tag: RingTag) -> Vec<u8> {
-        self.encode(packet, extra_flags, Some(tag))
-    }
-
-    fn encode(&self, packet: &Packet<'_>, extra_flags: PacketFlags, tag: Option<RingTag>) -> Vec<u8> {
         let kind = match packet {
             Packet::Gossip(_) => KIND_GOSSIP,
             Packet::Hello(_) => KIND_HELLO,
@@ -173,12 +156,10 @@ impl Envelope {
             Packet::Dissolved(_) => KIND_DISSOLVED,
         };
         let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + TAG_BYTES + 64);
-        bytes.put_slice(&[MAGIC_AND_VERSION, self.features | extra_flags.0, tag.map_or(kind, |_| kind | TAGGED)]);
+        bytes.put_slice(&[MAGIC_AND_VERSION, self.features | extra_flags.0, kind | TAGGED]);
         bytes.put_u64(self.cluster);
-        if let Some(tag) = tag {
-            bytes.put_u8(tag.ring.map_or(0, |_| HAS_RING) | if tag.has_writes { HAS_WRITES } else { 0 });
-            bytes.put_u64(tag.ring.map_or(0, |ring| ring.0));
-        }
+        bytes.put_u8(tag.ring.map_or(0, |_| HAS_RING) | if tag.has_writes { HAS_WRITES } else { 0 });
+        bytes.put_u64(tag.ring.map_or(0, |ring| ring.0));
         let body = match packet {
             Packet::Gossip(body) => {
                 debug_assert!(body.len() <= GOSSIP_BYTES_MAX, "foca's max_packet_size is set to this");

@@ -20,17 +20,6 @@ pub struct RingTag {
     pub has_writes: bool,
 }
 
-/// The ring tag in a packet's envelope, or why there is none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PacketOrigin {
-    /// The packet has a tag.
-    Tagged(RingTag),
-    /// The sender knows tags, and has left this one out for a receiver of an earlier release.
-    Fallback,
-    /// The sender does not know tags.
-    EarlierRelease,
-}
-
 /// A query for the ring at an address, or its answer. It changes nothing in the receiver's membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Probe {
@@ -55,7 +44,7 @@ pub struct RingReport {
     pub members: u16,
     /// Whether a majority of the voters is alive, so that the ring can admit nodes.
     pub has_quorum: bool,
-    /// Whether a live node of the ring runs an earlier release, which cannot merge.
+    /// Always false. It keeps its place, because release 0.6.0 decodes the fields by position.
     pub has_earlier_release: bool,
     /// Whether the sender gives its ring up for another: it is the only member, and runs with `--rejoin-empty`.
     pub yields: bool,

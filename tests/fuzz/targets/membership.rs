@@ -127,7 +127,7 @@ impl World {
     /// A packet of this cluster whose body the script makes.
     fn let_stranger_in(&mut self, node: u8, script: &mut Script<'_>) {
         let mut packet = self.envelope.seal(&Packet::Gossip(&[]));
-        packet[2] = script.byte().unwrap_or(0) % 4;
+        packet[2] |= script.byte().unwrap_or(0) % 4;
         let length = usize::from(script.byte().unwrap_or(0));
         packet.extend_from_slice(script.bytes(length));
         self.act(node, ANSWERS_MAX, |machine, now, out| machine.on_packet(now, address(99), &packet, out));

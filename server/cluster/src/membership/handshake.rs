@@ -48,14 +48,9 @@ impl Membership {
 
         let has_ring = self.identity.ring_tag().ring.is_some();
         for address in addresses {
+            // A DNS name may be stale, so a node without a ring first probes its addresses for theirs.
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
                 self.send_hello(address, out);
-            } else {
-                // The DNS name may be stale, so this release is queried for its ring first, with a probe. Earlier
-                // releases do not answer probes. They get this `Hello`, which `FALLBACK` makes all later releases
-                // ignore.
-                let packet = self.envelope.seal_with(&Packet::Hello(self.me.clone()), PacketFlags::FALLBACK);
-                out.push(MembershipEffect::Send { to: address, packet });
             }
         }
 

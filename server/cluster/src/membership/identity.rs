@@ -1,15 +1,12 @@
 //! The ring that this node's packets are tagged with, and which tags it accepts.
 //!
-//! The [`RingTag`] lets rings ignore each other. Earlier releases of memring refuse tagged packets. So an address whose
-//! release is unknown gets each packet both with and without a tag, and a receiver that knows tags ignores the untagged
-//! one.
+//! The [`RingTag`] lets rings ignore each other.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use litemap::LiteMap;
 use memring_protocol::gossip::RingTag;
 use memring_protocol::ring::{RingConfig, RingId};
 
@@ -20,9 +17,6 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The most other rings that are logged.
 const LOGGED_RINGS_MAX: usize = 256;
-
-/// The most addresses whose release is remembered. One more clears them all, which only causes packets in both forms.
-const RELEASES_MAX: usize = 4096;
 
 /// The ring that this node belongs to, or has chosen to join.
 #[derive(Debug, Default)]
@@ -119,34 +113,5 @@ impl RingIdentity {
     /// Returns true for the first packet of each other ring, up to `LOGGED_RINGS_MAX` rings, so that it is logged once.
     pub(super) fn is_first_packet_of(&mut self, ring: RingId) -> bool {
         self.logged.len() < LOGGED_RINGS_MAX && self.logged.insert(ring)
-    }
-}
-
-/// Whether a peer's release knows ring tags.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum PeerRelease {
-    WithoutTags,
-    WithTags,
-}
-
-/// The release of the process at each address, as far as it is known.
-#[derive(Debug, Default)]
-pub(super) struct TagSupport(LiteMap<SocketAddr, PeerRelease>);
-
-impl TagSupport {
-    pub(super) fn note_release(&mut self, address: SocketAddr, release: PeerRelease) {
-        if self.0.len() >= RELEASES_MAX && !self.0.contains_key(&address) {
-            self.0.clear();
-        }
-        self.0.insert(address, release);
-    }
-
-    /// Forgets an address, because the next process there may be of another release.
-    pub(super) fn forget_release(&mut self, address: SocketAddr) {
-        self.0.remove(&address);
-    }
-
-    pub(super) fn release_at(&self, address: SocketAddr) -> Option<PeerRelease> {
-        self.0.get(&address).copied()
     }
 }

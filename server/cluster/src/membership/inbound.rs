@@ -3,17 +3,15 @@
 use std::net::SocketAddr;
 
 use foca::{Member, State};
-use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Packet, PacketFlags, PacketOrigin, RingTag};
+use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Packet, PacketFlags, RingTag};
 
 use super::claim::later_rival;
 use super::foca_hooks::FocaOutput;
-use super::identity::PeerRelease;
-use super::oversize::truncate;
 use super::timers::TimerKind;
 use super::{MEMBERS_MAX, Membership, MembershipEffect, PacketOutcome};
 use crate::now::Mono;
 
-/// What is left to do with a tagged packet.
+/// What is left to do with a packet.
 enum RingFilter {
     /// Nothing: it is of or about another ring.
     Handled,
@@ -35,17 +33,13 @@ impl Membership {
             return;
         };
 
+        // Release 0.6.0 sends some packets a second time without a tag. That copy would bypass the filter for other rings.
+        let Some(tag) = Envelope::tag(bytes) else { return };
+
         let sender = sender_of(&packet);
-        let release = match Envelope::origin(bytes) {
-            // It is meant for earlier releases only.
-            PacketOrigin::Fallback => return,
-            PacketOrigin::Tagged(tag) => match self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) {
-                RingFilter::Handled => return,
-                RingFilter::Passed => PeerRelease::WithTags,
-            },
-            PacketOrigin::EarlierRelease => PeerRelease::WithoutTags,
-        };
-        self.releases.note_release(from, release);
+        if let RingFilter::Handled = self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) {
+            return;
+        }
 
         if let Some(sender) = &sender
             && Envelope::is_from_stopping(bytes)
@@ -57,12 +51,9 @@ impl Membership {
         if self.on_passed_packet(now, from, packet, PacketFlags::of(bytes), out) == PacketOutcome::Refused {
             self.packets_refused += 1;
         }
-
-        // This comes last, because an update about a member resets what is known of its release.
-        self.releases.note_release(sender.map_or(from, |sender| sender.peer), release);
     }
 
-    /// Handles a packet that has passed the filter for other rings, or has no tag.
+    /// Handles a packet that has passed the filter for other rings.
     fn on_passed_packet(
         &mut self,
         now: Mono,
@@ -79,7 +70,7 @@ impl Membership {
                 self.on_welcome(now, from, known_as, flags, out)
             }
             Packet::Suspicion { of, incarnation } => self.on_suspicion(now, of, incarnation, out),
-            // These are valid only with a tag.
+            // The filter handles these, unless a notice comes from another ring.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => {
                 PacketOutcome::Refused
             }
@@ -118,8 +109,7 @@ impl Membership {
     /// Passes one of foca's own packets to it, unless this node's name or the sender's is in doubt.
     fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> PacketOutcome {
         let Ok(summary) = GossipSummary::parse(body) else { return PacketOutcome::Refused };
-        let Ok(body) = truncate(body) else { return PacketOutcome::Refused };
-        self.packet_loss.on_received(&summary.sender, &body);
+        self.packet_loss.on_received(&summary.sender, body);
 
         if !self.claim.is_held() {
             self.on_contact_before_claim(summary.sender.peer, out);
@@ -141,12 +131,12 @@ impl Membership {
             if self.has_just_renewed(now) {
                 return PacketOutcome::Accepted;
             }
-            // An earlier release does not name the process that replaced this one, so query it.
+            // The sender may know a process that has replaced this one, so query it.
             self.send_hello(summary.sender.peer, out);
         }
 
         let mut output = FocaOutput::default();
-        let result = self.foca.handle_data(&body, &mut output);
+        let result = self.foca.handle_data(body, &mut output);
         self.repeat_missed_failures(now, &mut output);
         self.apply_foca_output(now, output, out);
 
@@ -202,7 +192,7 @@ impl Membership {
     }
 }
 
-/// The sender, if the packet is of a kind that all releases have and that names one.
+/// The sender, if the packet takes part in membership.
 fn sender_of(packet: &Packet<'_>) -> Option<NodeId> {
     match packet {
         Packet::Gossip(body) => GossipSummary::sender_of(body).ok(),

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! ```text
-//! inbound, oversize   which packets reach foca
+//! inbound             which packets reach foca
 //! handshake, claim    how nodes meet, and which process has a name
 //! roster, verdict     the other members, and when a suspect counts as failed
 //! packet_loss         which links lose probes
@@ -32,7 +32,6 @@ mod foca_hooks;
 mod handshake;
 mod identity;
 mod inbound;
-mod oversize;
 mod packet_loss;
 mod rings;
 mod roster;
@@ -60,7 +59,7 @@ pub use self::config::MembershipConfig;
 use self::discovery::Discovery;
 pub use self::discovery::{JoinKind, JoinList};
 use self::foca_hooks::{FocaOutput, RumourHandler};
-use self::identity::{PeerRelease, RingIdentity, TagSupport};
+use self::identity::RingIdentity;
 use self::packet_loss::PacketLoss;
 use self::rings::MergeState;
 pub use self::roster::MemberView;
@@ -73,7 +72,7 @@ use crate::now::Mono;
 pub const MEMBERS_MAX: usize = SLOTS_MAX as usize;
 
 /// How long to wait before another new generation. Nodes that have not learned of the last one still report this node
-/// as failed, and a process of an earlier release with the same name responds with a new generation of its own.
+/// as failed.
 const RENEWAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// An action for the owner of [`Membership`] to perform, or an event for it to handle.
@@ -157,8 +156,6 @@ pub struct Membership {
     /// The addresses of `--join`, and which rings have answered there.
     discovery: Discovery,
     identity: RingIdentity,
-    /// Which addresses run a release that knows ring tags.
-    releases: TagSupport,
     merges: MergeState,
     /// The generation with which this process started.
     first_generation: u64,
@@ -202,7 +199,6 @@ impl Membership {
             timers: MembershipTimers::default(),
             discovery: Discovery::default(),
             identity: RingIdentity::default(),
-            releases: TagSupport::default(),
             merges: MergeState::default(),
             first_generation: id.generation,
             seed,
@@ -262,8 +258,7 @@ impl Membership {
     }
 
     /// Announces, with a packet now and in all later ones, that this node is stopping. From then on nobody relies on
-    /// its copies. This is one feature bit, which earlier releases ignore. Call it again to resend the packet, which
-    /// may get lost.
+    /// its copies. Call it again to resend the packet, which may get lost.
     pub fn announce_stopping(&mut self, out: &mut Vec<MembershipEffect>) {
         if self.has_left() {
             return;
@@ -436,7 +431,6 @@ impl Membership {
                 State::Down => Liveness::Down,
             };
             if let Some((id, state)) = roster.update(now, member.id(), member.incarnation(), liveness) {
-                self.releases.forget_release(id.peer);
                 has_failed |= liveness == Liveness::Down;
                 out.push(MembershipEffect::Changed(id, state));
             }
@@ -462,27 +456,8 @@ impl Membership {
         self.send_with(to, packet, PacketFlags::default(), out);
     }
 
-    /// Sends a packet with a ring tag, without one for earlier releases, or both if the receiver's release is unknown.
-    /// A `Hello` always goes both ways, because a new process may have the address.
     fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, flags: PacketFlags, out: &mut Vec<MembershipEffect>) {
-        let release = match packet {
-            Packet::Hello(_) => None,
-            _ => self.releases.release_at(to),
-        };
-
-        if matches!(release, None | Some(PeerRelease::WithTags)) {
-            let packet = self.envelope.seal_tagged(packet, flags, self.identity.ring_tag());
-            out.push(MembershipEffect::Send { to, packet });
-        }
-        if matches!(release, None | Some(PeerRelease::WithoutTags)) {
-            let packet = self.envelope.seal_with(packet, flags.with(PacketFlags::FALLBACK, true));
-            out.push(MembershipEffect::Send { to, packet });
-        }
-    }
-
-    /// Sends a packet of a kind that earlier releases do not have.
-    fn send_tagged(&self, to: SocketAddr, packet: &Packet<'_>, out: &mut Vec<MembershipEffect>) {
-        let packet = self.envelope.seal_tagged(packet, PacketFlags::default(), self.identity.ring_tag());
+        let packet = self.envelope.seal_tagged(packet, flags, self.identity.ring_tag());
         out.push(MembershipEffect::Send { to, packet });
     }
 }

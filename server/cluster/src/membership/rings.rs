@@ -26,7 +26,6 @@ use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, LinkRing, MemberState, RingConfig, RingId};
 
 use super::discovery::{ANSWER_TTL, ProbeAnswer};
-use super::identity::PeerRelease;
 use super::split::{MERGE_AFTER, MergeFlush, MergeSide, OtherRing, RingMerge};
 use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
@@ -203,7 +202,7 @@ impl Membership {
         let first = self.merges.notices_sent % live.len().max(1);
         let count = NOTICE_FANOUT.min(live.len());
         for peer in live.iter().cycle().skip(first).take(count) {
-            self.send_tagged(*peer, &Packet::Reaches(ring), out);
+            self.send(*peer, &Packet::Reaches(ring), out);
         }
         self.merges.notices_sent += NOTICE_FANOUT;
     }
@@ -252,7 +251,7 @@ impl Membership {
 
         let report = self.report_to(now, tag.ring, Some(&probe.from));
         let reply = self.probe_with(probe.via, probe.via_join, report);
-        self.send_tagged(from, &Packet::ProbeReply(reply), out);
+        self.send(from, &Packet::ProbeReply(reply), out);
 
         let Some(MergeSides { own, theirs }) = self.sides(now, tag, probe) else { return };
         let is_invited = probe.via_join && self.discovery.resolves_only_to_self();
@@ -352,14 +351,14 @@ impl Membership {
             flush: merge.flush == MergeFlush::Always,
             time_ms: merge.time_ms.saturating_add(now.since(at).as_millis() as u64),
         };
-        self.send_tagged(to, &Packet::Dissolved(notice), out);
+        self.send(to, &Packet::Dissolved(notice), out);
     }
 
     fn send_probe(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
         let their_ring = self.discovery.answer_at(to).and_then(ProbeAnswer::ring);
         let report = self.report_to(now, their_ring, None);
         let via_join = self.discovery.kind_of(to).is_some();
-        self.send_tagged(to, &Packet::Probe(self.probe_with(to, via_join, report)), out);
+        self.send(to, &Packet::Probe(self.probe_with(to, via_join, report)), out);
     }
 
     fn probe_with(&self, via: SocketAddr, via_join: bool, report: Option<RingReport>) -> Probe {
@@ -390,12 +389,11 @@ impl Membership {
 
         let roster = self.roster.lock();
         let alive = config.voters().filter(|voter| voter.name == self.me.name || roster.is_active(&voter.name)).count();
-        let runs_earlier_release = |id: &NodeId| self.releases.release_at(id.peer) == Some(PeerRelease::WithoutTags);
 
         Some(RingReport {
             members: config.members.len() as u16,
             has_quorum: alive >= majority(config.voters().count()),
-            has_earlier_release: roster.active().any(runs_earlier_release),
+            has_earlier_release: false,
             yields: self.merges.rejoin_empty && config.members.len() == 1,
             listed,
             reached: ring.and_then(|ring| Some((ring, self.ring_reached_for(now, ring)?.as_secs() as u32))),

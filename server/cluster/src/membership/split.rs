@@ -67,8 +67,7 @@ impl MergeSide {
     /// Whether this ring merges into the other one now.
     pub(super) fn merges_into(&self, other: &Self) -> bool {
         let is_mutual = self.has_reached(other) && other.has_reached(self);
-        let has_earlier_release = self.report.has_earlier_release || other.report.has_earlier_release;
-        is_mutual && !has_earlier_release && other.report.has_quorum && other.ranks_above(self)
+        is_mutual && other.report.has_quorum && other.ranks_above(self)
     }
 
     /// Whether this ring of one node with `--rejoin-empty` joins the other one. Of two such rings only one does.

@@ -7,9 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::Codec;
-use memring_protocol::gossip::{
-    Envelope, GossipCodec, NodeId, Packet, PacketFlags, RingTag, Rumour, SENT_PACKET_BYTES_MAX,
-};
+use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, Rumour, SENT_PACKET_BYTES_MAX};
 use memring_protocol::ring::NodeName;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -20,7 +18,6 @@ use crate::now::Mono;
 mod links;
 mod names;
 mod rings;
-mod sizes;
 
 /// How often a scenario runs. Without optimisation the long ones run less often.
 const SEEDS: u64 = 200;
@@ -680,7 +677,7 @@ fn invented_members_stay_within_the_limit_and_the_real_ones_work_on() {
         let mut liar = Membership::new(id(node, 1, address(node as u16 + 1)), "test", MembershipConfig::default(), 1);
         let welcome = Packet::Welcome { from: machine.me().clone(), known_as: None };
         let mut words = Vec::new();
-        let welcome = envelope.seal_tagged(&welcome, PacketFlags::default(), RingTag::default());
+        let welcome = envelope.seal(&welcome);
         liar.on_packet(Mono(0), address(1), &welcome, &mut words);
         for effect in words {
             if let MembershipEffect::Send { packet, .. } = effect {

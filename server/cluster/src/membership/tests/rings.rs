@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use memring_protocol::gossip::{Envelope, Packet, PacketOrigin};
+use memring_protocol::gossip::{Envelope, Packet};
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;
 
@@ -172,16 +172,14 @@ fn of_two_single_nodes_with_rejoin_empty_one_joins_the_other_without_a_flush() {
 }
 
 #[test]
-fn an_earlier_release_is_answered_without_a_tag() {
-    let mut network = Network::default();
-    network.add(0, Some(&config(1, &[0])));
-    let (envelope, mut out) = (Envelope::new("test"), Vec::new());
-    network.machines[0].on_packet(Mono(0), address(5), &envelope.seal(&Packet::Hello(id(1, 1, address(5)))), &mut out);
-    let welcomes = out.iter().filter_map(|effect| match effect {
-        MembershipEffect::Send { packet, .. } if matches!(envelope.open(packet), Ok(Packet::Welcome { .. })) => {
-            Some(Envelope::origin(packet))
-        }
-        _ => None,
-    });
-    assert_eq!(welcomes.collect::<Vec<_>>(), [PacketOrigin::Fallback]);
+fn the_untagged_copy_of_a_greeting_is_ignored() {
+    let tagged = Envelope::new("test").seal(&Packet::Hello(id(1, 1, address(5))));
+    let untagged = [&[tagged[0], 1 << 5, tagged[2] & 0x7f], &tagged[3..11], &tagged[20..]].concat();
+
+    for (packet, is_answered) in [(tagged, true), (untagged, false)] {
+        let mut machine = Membership::new(id(0, 1, address(1)), "test", MembershipConfig::default(), 1);
+        let mut out = Vec::new();
+        machine.on_packet(Mono(0), address(5), &packet, &mut out);
+        assert_eq!((!out.is_empty(), machine.packets_refused()), (is_answered, 0));
+    }
 }
