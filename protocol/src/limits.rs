@@ -9,9 +9,6 @@ pub const READ_KEYS_MAX: usize = 1024;
 /// Keys in one compare request, which is decoded in the receive buffer. Its body is at most 71 KB.
 pub const COMPARED_KEYS_MAX: usize = 256;
 
-/// Entries of an invalidation log, and so of one reply: 8 KB, or 10 ms of 100,000 writes a second.
-pub const INVALIDATIONS_MAX: usize = 1024;
-
 /// Partitions in one prepare: all that one node leads in a small ring fit in sixteen requests.
 pub const PREPARE_PARTITIONS_MAX: usize = 1024;
 

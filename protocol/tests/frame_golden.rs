@@ -19,11 +19,11 @@ use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
     ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
-    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, HandedValue, Invalidate, Invalidations,
-    ItemResult, KeyVersions, LogPosition, Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState,
-    PrefixReply, PrefixRequest, PromiseReply, ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal,
-    RemoveMutation, Replicate, Reply, Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList,
-    Watermark, WriteReply, WriteRequest,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, HandedValue, Invalidate, ItemResult,
+    KeyVersions, Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest,
+    PromiseReply, ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply,
+    Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply,
+    WriteRequest,
 };
 use memring_protocol::popularity::Popularity;
 use memring_protocol::prefix_flush::PrefixTable;
@@ -33,23 +33,6 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
 const ID: RequestId = RequestId(0x0807_0605_0403_0201);
-
-#[test]
-fn log_positions_and_invalidations_keep_their_bytes() {
-    let mut versions = KeyVersions::with_key_buffer(Bytes::from_static(b"a"), 1);
-    assert!(versions.push(0, ((&key("a")).into(), None)));
-    let end = LogPosition { log_id: 1, offset: 2 };
-    check_request(
-        Request::Compare(CompareRequest { epoch: Epoch(9), is_access: true, since: Some(end), versions }),
-        "2600000001080000 0900000000000000030100000000000000020000000000000001000161fca7a5fa37e4f78600",
-    );
-    let log = Invalidations { end, digests: Some(vec![5]), flushed: Stamp(3), now: UnixMillis(4) };
-    check_reply(
-        Reply::Invalidations(vec![7], Box::new(log)),
-        "30000000018c0000 0101000700010000000000000002000000000000000300000000000000\
-         04000000000000000101000500000000000000",
-    );
-}
 
 #[test]
 fn requests_have_these_bytes() {
@@ -68,7 +51,7 @@ fn requests_have_these_bytes() {
         holdings.push(1, ((&key("bc")).into(), Some(entry().version))) && holdings.push(0, ((&key("a")).into(), None))
     );
     check_request(
-        Request::Compare(CompareRequest { epoch: Epoch(9), is_access: true, since: None, versions: holdings }),
+        Request::Compare(CompareRequest { epoch: Epoch(9), is_access: true, versions: holdings }),
         "3200000001080000 09000000000000000102000262639eafc59a0305255b01000100000000000003020000000\
          000000161fca7a5fa37e4f78600",
     );
@@ -595,7 +578,7 @@ fn a_report_on_a_key_has_these_bytes() {
 #[test]
 fn recovery_requests_and_their_answers() {
     use memring_protocol::message::{
-        Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, LastStop, Provenance, RecoveryRequest,
+        Delta, DeltaQuery, DeltaRequest, DeltaResult, HeldEntries, Provenance, RecoveryRequest,
     };
     let (partition, version) =
         (|number| Partition::new(number).unwrap(), Version { ballot: Ballot(3), stamp: Stamp(4) });
@@ -628,8 +611,6 @@ fn recovery_requests_and_their_answers() {
         }),
         "2200000001840000 00060107fbe803010508fa0000000000000000000104000102050301010107030401",
     );
-    check_request(Request::Recovery(Box::new(RecoveryRequest::LastStop)), "0100000001130000 01");
-    check_reply(Reply::Control(ControlReply::LastStop(Box::new(LastStop::Alone))), "0200000001850000 0701");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::worker::Worker;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::flush::FlushState;
-use memring_protocol::message::{CompareRequest, LogPosition, RequestId};
+use memring_protocol::message::{CompareRequest, RequestId};
 use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -115,14 +115,6 @@ fn a_flush_that_only_the_replica_knows_counts() {
     reader.cluster.shared(reader.replica).expect("it runs").store.merge_flush(flush);
     (0..2).for_each(|_| assert!(!reader.confirms(GET)));
     assert!(reader.confirms(&["get first other"]));
-}
-
-#[test]
-fn an_earlier_release_that_requests_a_log_gets_only_the_comparison() {
-    let mut reader = Reader::warm();
-    let (id, request) = reader.send(GET);
-    let request = CompareRequest { since: Some(LogPosition::default()), ..request };
-    assert_eq!(reader.answer_at(reader.now(), (id, request)).1, Reply::Compare(true));
 }
 
 #[test]

@@ -2,13 +2,9 @@
 //! sender. A key's token is its 64-bit hash.
 //!
 //! ```text
-//! request        epoch u64, flags u8 (1: is an access, 2: a position follows), position, count u16,
-//!                rows: key, token u64, held u8 (0, or 1 and version)
-//! reply          same u8
-//! differences    count u16, indexes of rows u16
-//! invalidations  differs u8 (0, or 1 and differences), position, flushed u64, now u64,
-//!                complete u8 (0, or 1 and count u16, digests u64)
-//! position       log id u64, offset u64
+//! request      epoch u64, is an access u8, count u16, rows: key, token u64, held u8 (0, or 1 and version)
+//! reply        same u8
+//! differences  count u16, indexes of rows u16
 //! ```
 //!
 //! Each key is sent with its token, so that it is hashed once per request and not once per replica.
@@ -16,23 +12,17 @@
 use bytes::Bytes;
 
 use super::FrameError;
-use super::fields::{KEY_FIELD_BYTES_MIN, Writer, check_count, invalid_value};
+use super::fields::{KEY_FIELD_BYTES_MIN, Writer};
 use super::reader::Reader;
-use crate::entry::UnixMillis;
 use crate::key::{KeyRef, Token};
-use crate::limits::{COMPARED_KEYS_MAX, INVALIDATIONS_MAX};
-use crate::message::{CompareRequest, Invalidations, KeyVersion, KeyVersions, LogPosition, Reply};
+use crate::limits::COMPARED_KEYS_MAX;
+use crate::message::{CompareRequest, KeyVersion, KeyVersions};
 use crate::ring::Epoch;
-use crate::version::Stamp;
-
-const IS_ACCESS: u8 = 1;
-const HAS_POSITION: u8 = 2;
 
 const ROW_BYTES_MIN: usize = KEY_FIELD_BYTES_MIN + 8 + 1;
 
 /// Counts are two bytes on the wire.
 const _: () = assert!(COMPARED_KEYS_MAX <= u16::MAX as usize);
-const _: () = assert!(INVALIDATIONS_MAX <= u16::MAX as usize);
 
 /// A [`CompareRequest`] that borrows from the receive buffer. All rows are already validated.
 #[derive(Clone, Debug)]
@@ -41,8 +31,6 @@ pub struct CompareRequestRef<'a> {
     pub epoch: Epoch,
     /// As [`CompareRequest::is_access`].
     pub is_access: bool,
-    /// As [`CompareRequest::since`].
-    pub since: Option<LogPosition>,
     count: usize,
     rows: &'a [u8],
 }
@@ -69,17 +57,14 @@ impl<'a> CompareRequestRef<'a> {
             versions.push(start, (key, version));
             start += key.len();
         }
-        CompareRequest { epoch: self.epoch, is_access: self.is_access, since: self.since, versions }
+        CompareRequest { epoch: self.epoch, is_access: self.is_access, versions }
     }
 }
 
 pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.versions.len())?;
     writer.u64(request.epoch.0);
-    writer.u8(if request.is_access { IS_ACCESS } else { 0 } | request.since.map_or(0, |_| HAS_POSITION));
-    if let Some(since) = request.since {
-        put_position(since, writer);
-    }
+    writer.bool(request.is_access);
     writer.u16(request.versions.len() as u16);
     for (key, version) in request.versions.iter() {
         writer.key(key)?;
@@ -93,11 +78,7 @@ pub(super) fn put_request(request: &CompareRequest, writer: &mut Writer<'_>) -> 
 }
 
 pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareRequestRef<'a>, FrameError> {
-    let (epoch, flags) = (Epoch(reader.u64()?), reader.u8()?);
-    if flags & !(IS_ACCESS | HAS_POSITION) != 0 {
-        return Err(invalid_value("flags of a comparison", flags));
-    }
-    let since = (flags & HAS_POSITION != 0).then(|| take_position(reader)).transpose()?;
+    let (epoch, is_access) = (Epoch(reader.u64()?), reader.bool()?);
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
     reader.check_count(count, ROW_BYTES_MIN)?;
@@ -105,7 +86,7 @@ pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<CompareReques
     for _ in 0..count {
         take_row(reader)?;
     }
-    Ok(CompareRequestRef { epoch, is_access: flags & IS_ACCESS != 0, since, count, rows })
+    Ok(CompareRequestRef { epoch, is_access, count, rows })
 }
 
 pub(super) fn put_differences(indexes: &[u16], writer: &mut Writer<'_>) -> Result<(), FrameError> {
@@ -119,50 +100,6 @@ pub(super) fn take_differences(reader: &mut Reader<'_>) -> Result<Vec<u16>, Fram
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
     (0..count).map(|_| reader.u16()).collect()
-}
-
-pub(super) fn put_invalidations(
-    differences: &[u16],
-    log: &Invalidations,
-    writer: &mut Writer<'_>,
-) -> Result<(), FrameError> {
-    writer.bool(!differences.is_empty());
-    if !differences.is_empty() {
-        put_differences(differences, writer)?;
-    }
-    put_position(log.end, writer);
-    writer.u64(log.flushed.0);
-    writer.u64(log.now.0);
-    writer.bool(log.digests.is_some());
-    if let Some(digests) = &log.digests {
-        check_count("invalidations", digests.len(), INVALIDATIONS_MAX)?;
-        writer.u16(digests.len() as u16);
-        digests.iter().for_each(|digest| writer.u64(*digest));
-    }
-    Ok(())
-}
-
-pub(super) fn take_invalidations(reader: &mut Reader<'_>) -> Result<Reply, FrameError> {
-    let differences = reader.option(take_differences)?.unwrap_or_default();
-    let (end, flushed, now) = (take_position(reader)?, Stamp(reader.u64()?), UnixMillis(reader.u64()?));
-    let digests = reader.option(take_digests)?;
-    Ok(Reply::Invalidations(differences, Box::new(Invalidations { end, digests, flushed, now })))
-}
-
-fn take_digests(reader: &mut Reader<'_>) -> Result<Vec<u64>, FrameError> {
-    let count = usize::from(reader.u16()?);
-    check_count("invalidations", count, INVALIDATIONS_MAX)?;
-    let (digests, _) = reader.bytes(count * size_of::<u64>())?.as_chunks();
-    Ok(digests.iter().copied().map(u64::from_le_bytes).collect())
-}
-
-fn put_position(position: LogPosition, writer: &mut Writer<'_>) {
-    writer.u64(position.log_id);
-    writer.u64(position.offset);
-}
-
-fn take_position(reader: &mut Reader<'_>) -> Result<LogPosition, FrameError> {
-    Ok(LogPosition { log_id: reader.u64()?, offset: reader.u64()? })
 }
 
 #[inline(always)]
@@ -186,7 +123,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::version::{Ballot, Version};
+    use crate::version::{Ballot, Stamp, Version};
 
     #[test]
     fn holdings_come_back_as_they_were_put_with_their_tokens_and_nothing_shorter_does() {
@@ -199,8 +136,7 @@ mod tests {
                 assert!(versions.push(start, (KeyRef::new(word).unwrap(), (number != 1).then_some(version))));
                 start += word.len();
             }
-            let since = (count == 2).then_some(LogPosition { log_id: 3, offset: 4 });
-            let request = CompareRequest { epoch: Epoch(7), is_access: true, since, versions };
+            let request = CompareRequest { epoch: Epoch(7), is_access: true, versions };
             let mut body = BytesMut::new();
             put_request(&request, &mut Writer::new(&mut body)).unwrap();
             let view = take_borrowed(&mut Reader::new(&body)).unwrap();
@@ -212,7 +148,7 @@ mod tests {
         }
         let mut none = BytesMut::new();
         let empty = KeyVersions::with_key_buffer(Bytes::new(), 0);
-        let request = CompareRequest { epoch: Epoch(1), is_access: false, since: None, versions: empty };
+        let request = CompareRequest { epoch: Epoch(1), is_access: false, versions: empty };
         assert!(put_request(&request, &mut Writer::new(&mut none)).is_err());
     }
 }

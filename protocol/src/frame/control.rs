@@ -114,7 +114,6 @@ fn check_reply(reply: &ControlReply) -> Result<(), FrameError> {
         | ControlReply::FlushStamp(_)
         | ControlReply::Done
         | ControlReply::Refused(_)
-        | ControlReply::LastStop(_)
         | ControlReply::Working => Ok(()),
     }
 }

@@ -52,6 +52,7 @@ const KEY_TOKENS_FLAG: u16 = 0x0100;
 
 /// The type of message in a frame. Most are named after the variant of [`Request`] or [`Reply`] that they carry, and
 /// `Ms` marks the form with times in milliseconds. The numbers are part of the wire format: never reuse one.
+/// Releases before 0.5.0 have used 0x8c.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FrameKind {
     ReadRequest = 0x01,
@@ -65,13 +66,12 @@ pub(super) enum FrameKind {
     TouchRequest = 0x0d,
     PopularRequest = 0x0e,
     ValuesRequest = 0x0f,
-    /// A control request with a vote on cancelling a member's departure. Earlier releases cannot decode it. It has its
-    /// own kind because they only refuse an unknown kind, but close the link on an unknown body.
+    /// A control request with a vote on cancelling a member's departure.
     CancelVoteRequest = 0x11,
     RecoveryRequest = 0x13,
     PrefixRequest = 0x16,
     ExplainRequest = 0x19,
-    /// A control request for another number of replicas. It has its own kind for the same reason as a cancel vote.
+    /// A control request for another number of replicas.
     WantsReplicasRequest = 0x1c,
     EstimateRequest = 0x1e,
     WriteRequestMs = 0x42,
@@ -87,7 +87,6 @@ pub(super) enum FrameKind {
     CompareReply = 0x89,
     AntiEntropyReply = 0x8a,
     DifferencesReply = 0x8b,
-    InvalidationsReply = 0x8c,
     PrefixReply = 0x96,
     ExplainReply = 0x99,
     ReadReplyMs = 0xc1,
@@ -98,7 +97,7 @@ pub(super) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 38] = [
+    const ALL: [Self; 37] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -132,7 +131,6 @@ impl FrameKind {
         Self::PrefixReply,
         Self::CancelVoteRequest,
         Self::DifferencesReply,
-        Self::InvalidationsReply,
         Self::ExtendedWriteRequest,
         Self::ExtendedReplicate,
         Self::ExtendedTouchRequest,
@@ -224,7 +222,6 @@ impl FrameKind {
             Reply::Read(_) => Self::ReadReply,
             Reply::Compare(_) => Self::CompareReply,
             Reply::Differences(_) => Self::DifferencesReply,
-            Reply::Invalidations(..) => Self::InvalidationsReply,
             Reply::Write(_) => Self::WriteReply,
             Reply::Replicate(_) => Self::Acknowledgement,
             Reply::Fetch(_) => Self::FetchReply,

@@ -414,7 +414,6 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
         Message::Reply(_, reply) => match reply {
             Reply::Read(results) => read::put_reply(results, writer),
             Reply::Differences(indexes) => compare::put_differences(indexes, writer),
-            Reply::Invalidations(differences, log) => compare::put_invalidations(differences, log, writer),
             Reply::Compare(same) => {
                 writer.bool(*same);
                 Ok(())
@@ -462,7 +461,6 @@ fn take_body<T: FromFrame>(kind: FrameKind, id: RequestId, reader: &mut Reader<'
         FrameKind::AntiEntropyRequest => T::request(id, Request::AntiEntropy(anti_entropy::take_request(reader)?)),
         FrameKind::ReadReply | FrameKind::ReadReplyMs => read::take_reply(id, reader)?,
         FrameKind::CompareReply => T::reply(id, Reply::Compare(reader.bool()?)),
-        FrameKind::InvalidationsReply => T::reply(id, compare::take_invalidations(reader)?),
         FrameKind::DifferencesReply => T::reply(id, Reply::Differences(compare::take_differences(reader)?)),
         FrameKind::WriteReply | FrameKind::WriteReplyMs | FrameKind::ExtendedWriteReply => {
             T::reply(id, Reply::Write(write::take_reply(reader)?))

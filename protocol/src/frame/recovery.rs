@@ -24,7 +24,7 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<Box<RecoveryReques
 }
 
 fn check(request: &RecoveryRequest) -> Result<(), FrameError> {
-    let RecoveryRequest::Delta(delta) = request else { return Ok(()) };
+    let RecoveryRequest::Delta(delta) = request;
     check_count("partitions of a fetch", delta.queries.len(), FETCH_PARTITIONS_MAX)?;
     let mut count = 0;
     for (_, query) in &delta.queries {

@@ -4,11 +4,10 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::entry::UnixMillis;
 use crate::key::{KeyRef, Token};
 use crate::limits::COMPARED_KEYS_MAX;
 use crate::ring::Epoch;
-use crate::version::{Stamp, Version};
+use crate::version::Version;
 
 /// The body of [`Request::Compare`](super::Request::Compare), which checks whether the receiver holds exactly these
 /// versions.
@@ -18,33 +17,8 @@ pub struct CompareRequest {
     pub epoch: Epoch,
     /// Whether this is a client's read, which counts as an access to the items.
     pub is_access: bool,
-    /// Requests the receiver's [`Invalidations`] from this position on.
-    pub since: Option<LogPosition>,
     /// The keys, and the versions that the sender holds.
     pub versions: KeyVersions,
-}
-
-/// A position in a replica's invalidation log, which lists the entries that it has replaced or removed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct LogPosition {
-    /// Identifies the log. A replica takes a new id to revoke all that it has confirmed.
-    pub log_id: u64,
-    /// The number of entries before this position.
-    pub offset: u64,
-}
-
-/// What has become of the versions that a replica confirmed earlier.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Invalidations {
-    /// The end of the log, before the keys of this request were compared.
-    pub end: LogPosition,
-    /// A hash of token and version for each entry from the requested position to `end`. `None` if the log does not have
-    /// that position.
-    pub digests: Option<Vec<u64>>,
-    /// Entries up to this stamp may be flushed, although the log does not list them yet.
-    pub flushed: Stamp,
-    /// The replica's time. Items that expire by then are not in the log yet either.
-    pub now: UnixMillis,
 }
 
 /// A key and the version of its item or tombstone, if it has one.

@@ -27,7 +27,7 @@ pub use self::anti_entropy::{
     AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, VersionList,
     Watermark,
 };
-pub use self::compare::{CompareRequest, Invalidations, KeyVersion, KeyVersions, LogPosition};
+pub use self::compare::{CompareRequest, KeyVersion, KeyVersions};
 pub use self::eviction::{HandedValue, Resend};
 pub use self::feed::FlushNotice;
 pub use self::fetch::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState};
@@ -112,8 +112,6 @@ pub enum Reply {
     Compare(bool),
     /// Like `Compare(false)`, with the indexes of the keys that the receiver does not confirm, which are at least one.
     Differences(Vec<u16>),
-    /// Answers a comparison with a log position: the indexes of the keys that differ, if any, and the log.
-    Invalidations(Vec<u16>, Box<Invalidations>),
     /// The result of the write.
     Write(WriteReply),
     /// Whether the entry was stored.
@@ -392,8 +390,6 @@ pub enum ControlReply {
     Stats(Vec<(String, u64)>),
     /// An interim reply: a large transfer for this request is making progress, and the final reply follows.
     Working,
-    /// To [`RecoveryRequest::LastStop`].
-    LastStop(Box<LastStop>),
 }
 
 /// One partition's answer to a prepare.

@@ -21,8 +21,6 @@ pub enum RecoveryRequest {
     /// Requests the entries that the sender lacks in some partitions. Answered by a [`super::FetchReply`] with a
     /// [`Delta`].
     Delta(DeltaRequest),
-    /// Queries what the receiver's previous run saved. Answered by [`super::ControlReply::LastStop`].
-    LastStop,
 }
 
 /// The body of [`RecoveryRequest::Delta`].

@@ -15,11 +15,10 @@ use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition, Token};
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, ArithmeticMutation,
     ArithmeticResult, ArithmeticStep, CompareRequest, ControlReply, ControlRequest, CopyDifference, CopyDigest,
-    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, Invalidations, ItemResult,
-    KeyVersions, LogPosition, Message, Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply,
-    PrefixRequest, PromiseReply, ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate,
-    Reply, Request, RequestId, Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply,
-    WriteRequest,
+    FetchRange, FetchReply, FetchRequest, FetchedPartition, GetMutation, Invalidate, ItemResult, KeyVersions, Message,
+    Mutation, MutationOutcome, NewValue, NodeStatus, PartitionState, PrefixReply, PrefixRequest, PromiseReply,
+    ReadMode, ReadRequest, ReadResult, RefetchRequest, Refusal, RemoveMutation, Replicate, Reply, Request, RequestId,
+    Resend, StoreMode, StoreMutation, TouchRequest, VersionList, Watermark, WriteReply, WriteRequest,
 };
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::prefix_flush::PrefixTable;
@@ -97,7 +96,6 @@ fn reply() -> BoxedStrategy<Reply> {
         ),
         any::<bool>().prop_map(Reply::Compare),
         vec(any::<u16>(), 1..LIST_MAX).prop_map(Reply::Differences),
-        invalidations_reply(),
         write_reply().prop_map(Reply::Write),
         acknowledgement().prop_map(Reply::Replicate),
         fetch_reply().prop_map(Reply::Fetch),
@@ -118,22 +116,9 @@ fn read_request() -> BoxedStrategy<ReadRequest> {
         .boxed()
 }
 
-fn log_position() -> impl Strategy<Value = LogPosition> {
-    any::<(u64, u64)>().prop_map(|(log_id, offset)| LogPosition { log_id, offset })
-}
-
-fn invalidations_reply() -> BoxedStrategy<Reply> {
-    (vec(any::<u16>(), 0..LIST_MAX), log_position(), option::of(vec(any::<u64>(), 0..LIST_MAX)), any::<(u64, u64)>())
-        .prop_map(|(differences, end, digests, (flushed, now))| {
-            let log = Invalidations { end, digests, flushed: Stamp(flushed), now: UnixMillis(now) };
-            Reply::Invalidations(differences, Box::new(log))
-        })
-        .boxed()
-}
-
 fn compare_request() -> BoxedStrategy<CompareRequest> {
-    (epoch(), any::<bool>(), option::of(log_position()), vec((key(), option::of(version())), 1..LIST_MAX))
-        .prop_map(|(epoch, noticed, since, held)| {
+    (epoch(), any::<bool>(), vec((key(), option::of(version())), 1..LIST_MAX))
+        .prop_map(|(epoch, noticed, held)| {
             let keys: Vec<u8> = held.iter().flat_map(|(key, _)| key.as_bytes()).copied().collect();
             let mut holdings = KeyVersions::with_key_buffer(keys.into(), held.len());
             let mut start = 0;
@@ -141,7 +126,7 @@ fn compare_request() -> BoxedStrategy<CompareRequest> {
                 assert!(holdings.push(start, (key.into(), *version)));
                 start += key.len();
             }
-            CompareRequest { epoch, is_access: noticed, since, versions: holdings }
+            CompareRequest { epoch, is_access: noticed, versions: holdings }
         })
         .boxed()
 }

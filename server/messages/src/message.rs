@@ -56,7 +56,7 @@ pub enum Request {
     Fetch(FetchRequest),
     /// Like `Fetch`, but without the values that the sender has.
     Refetch(Box<RefetchRequest>),
-    /// Requests the entries that a recovering copy lacks, or how the receiver last stopped.
+    /// Requests the entries that a recovering copy lacks.
     Recovery(Box<RecoveryRequest>),
     /// Asks a source of recovery to consent to a re-founding.
     Refound(Box<Refounding>),

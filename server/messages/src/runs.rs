@@ -41,9 +41,3 @@ pub struct SeenMembers {
     /// The cluster time in the last ping or pong of each member.
     pub last_seen: BTreeMap<NodeName, UnixMillis>,
 }
-
-impl From<LastStop> for RunReport {
-    fn from(stop: LastStop) -> Self {
-        Self { stop, ..Self::default() }
-    }
-}

@@ -105,7 +105,7 @@ fn reads() -> Named<Request> {
         ("read-last-resort", Request::Read(ReadRequest { is_last_resort: true, ..plain })),
         ("read-lookup", Request::Read(lookup.clone())),
         ("read-lookup-of-delete", Request::Read(ReadRequest { logs_delete: true, ..lookup })),
-        ("compare", Request::Compare(CompareRequest { epoch: EPOCH, is_access: true, since: None, versions })),
+        ("compare", Request::Compare(CompareRequest { epoch: EPOCH, is_access: true, versions })),
     ]
 }
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use memring_cluster::now::Now;
 use memring_messages::{Features, Reply, RunReport};
-use memring_protocol::message::{AntiEntropyReply, ControlReply, LastStop, RequestId};
+use memring_protocol::message::{AntiEntropyReply, ControlReply, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::Slot;
 
@@ -162,13 +162,9 @@ impl Control {
     }
 }
 
-/// Reads the reply to a question about a peer's last run. An older release reports only how that run has stopped.
+/// A peer that refuses the question about its last run counts as one that has saved nothing.
 fn run_report_of(reply: Option<Reply>) -> RunReport {
-    match reply {
-        Some(Reply::LastRun(report)) => *report,
-        Some(Reply::Control(ControlReply::LastStop(stop))) => (*stop).into(),
-        _ => LastStop::Unknown.into(),
-    }
+    if let Some(Reply::LastRun(report)) = reply { *report } else { RunReport::default() }
 }
 
 fn anti_entropy_of(reply: Reply) -> Option<AntiEntropyReply> {

@@ -71,14 +71,10 @@ impl Control {
             // The requester asks again, and by then this node has sampled its clock.
             Request::LastRun(_) if self.runs.is_age_doubtful() => return self.finish_input(now, effects),
             Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),
-            Request::Recovery(request) => match *request {
-                RecoveryRequest::Delta(request) => {
-                    return self.copies.send_delta(now, reply_to, request, &mut self.calls, effects);
-                }
-                RecoveryRequest::LastStop => {
-                    Reply::Control(ControlReply::LastStop(Box::new(self.runs.own_report().stop)))
-                }
-            },
+            Request::Recovery(request) => {
+                let RecoveryRequest::Delta(request) = *request;
+                return self.copies.send_delta(now, reply_to, request, &mut self.calls, effects);
+            }
             request => {
                 let topology = self.shared.topology();
                 replica::answer(&self.shared, &topology, now.cluster, request).unwrap_or(NOT_NOW)

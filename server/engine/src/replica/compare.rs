@@ -12,8 +12,6 @@ use super::admit;
 use crate::state::{Shared, Topology};
 
 /// Answers a comparison. A key is confirmed if this node is its replica and holds exactly that version.
-///
-/// Releases up to 0.4.0 may also request a log of removed entries. After a reply without one, they send all their keys.
 pub(crate) fn compare_versions<'k>(
     shared: &Shared,
     topology: &Topology,

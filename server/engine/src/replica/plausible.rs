@@ -195,7 +195,6 @@ fn is_reply_within(horizon: Horizon, reply: &Reply) -> bool {
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
         )
-        | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
         | Reply::Differences(_)
         | Reply::Explain(_)

@@ -138,9 +138,6 @@ impl FromFrame for Message {
             OldReply::Read(results) => with_id(Reply::Read(results.into())),
             OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
             OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
-            // Only releases up to 0.4.0 request the log in such a reply.
-            OldReply::Invalidations(indexes, _) if indexes.is_empty() => with_id(Reply::Compare(true)),
-            OldReply::Invalidations(indexes, _) => with_id(Reply::Differences(indexes)),
             OldReply::Write(reply) => with_id(Reply::Write(reply)),
             OldReply::Replicate(acknowledgement) => with_id(Reply::Replicate(acknowledgement)),
             OldReply::Fetch(page) => with_id(Reply::Fetch(page)),

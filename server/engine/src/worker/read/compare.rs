@@ -163,7 +163,7 @@ impl<M> Reads<M> {
         let index = gets.requests.len() as u32;
         gets.requests.push(Some(PendingRequest { replica, rows }));
 
-        let request = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, since: None, versions };
+        let request = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions };
         if !ctx.call(replica, Purpose::Compare(id, index), Request::Compare(request)) {
             self.on_compared(ctx, id, index, None);
         }
