@@ -46,6 +46,7 @@ mod mixed_ring;
 mod names;
 mod networks;
 mod new_address;
+mod old_peers;
 mod older_release;
 mod older_release_memory;
 mod openssl;
