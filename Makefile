@@ -109,7 +109,7 @@ faults: ## real nodes through kills, cuts, loss and delay, and what their client
 
 short-faults: ## CI's share of the fault runs (root)
 
-upgrade: ## each release before and this tree in one ring: replaced node by node, both ways, and faults with both (root)
+upgrade: ## the last release and this tree in one ring: replaced node by node, both ways, and faults with both (root)
 	scripts/upgrade.sh
 
 abuse: ## what a well-behaved client notices, and what memory a node takes, while clients and peers misbehave (root)
@@ -156,7 +156,7 @@ old-kernel: ## io_uring on Linux 6.1, in qemu
 
 ##@ Other checks
 
-interface: ## options, output, JSON, metrics, stats and chart defaults against those recorded from releases (installs Helm 3)
+interface: ## options, output, JSON, metrics, stats and chart defaults against those recorded from the last release (installs Helm 3)
 	scripts/interface.sh
 
 semver: ## the API of the published crates against the last release (installs cargo-semver-checks)

@@ -112,7 +112,7 @@ run_part_with_binary() {
       simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --include-ignored \
         --skip every_outage_of_three --skip clusters_that_exchange_addresses --skip split_rings_merge
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
-        --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
+        --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release \
         --skip growth::one_shard --skip races::every --skip saturated_processors
       step "tests of the benchmarks" cargo test --locked --workspace --exclude memring-benches --bins -- --include-ignored
       ;;
@@ -199,7 +199,7 @@ run_part_with_binary() {
       ;;
     idle) alone "idle nodes" scripts/idle.sh ;;
     kubernetes) step_seconds_max=3600 step "kubernetes" scripts/kubernetes.sh ;;
-    upgrade) step_seconds_max=3600 step "earlier releases in one ring" scripts/upgrade.sh ;;
+    upgrade) step_seconds_max=3600 step "the last release in one ring" scripts/upgrade.sh ;;
   esac
 }
 

@@ -42,7 +42,6 @@ mod loading;
 mod logins;
 mod memcached;
 mod mirror;
-mod mixed_ring;
 mod names;
 mod networks;
 mod new_address;

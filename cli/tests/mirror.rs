@@ -388,10 +388,6 @@ fn verify_counts_each_kind_of_difference() {
 #[test]
 #[ignore = "needs OLDER_BIN: make upgrade"]
 fn a_target_of_an_older_release_gets_flushes() {
-    if !has_older_mirror() {
-        return;
-    }
-
     let folder = tempfile::tempdir().expect("a folder");
     let [source, mut target] = [saving_node(folder.path()), older_node("n1", &[], &[])];
     target.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it serves");
@@ -407,17 +403,9 @@ fn older() -> Command {
     Command::new(std::env::var_os("OLDER_BIN").expect("it names an earlier release"))
 }
 
-fn has_older_mirror() -> bool {
-    capture(older().args(["help", "mirror"])).0 == Some(0)
-}
-
 #[test]
 #[ignore = "needs OLDER_BIN: make upgrade"]
 fn an_older_release_shares_the_checkpoint_and_opens_the_snapshot() {
-    if !has_older_mirror() {
-        return;
-    }
-
     let folder = tempfile::tempdir().expect("a folder");
     let [mut a, mut b] = [older_node("n1", &[], &[]), saving_node(folder.path())];
     a.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it serves");

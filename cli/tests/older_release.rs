@@ -1,5 +1,5 @@
-//! `memring doctor`, `remove` and `drain --cancel` in rings with a node of an earlier release. `OLDER_BIN` names its program;
-//! `scripts/upgrade.sh` sets it for each release.
+//! `memring doctor`, `remove` and `drain --cancel` in rings with a node of the last release. `OLDER_BIN` names its program;
+//! `scripts/upgrade.sh` sets it.
 
 use crate::operator::{cluster, doctor, findings, finds, join_option, node, run, sees, stores};
 use crate::real::{Node, Process, eventually, memring};
@@ -25,12 +25,6 @@ fn mixed() -> [Node; 3] {
     [first, older, third]
 }
 
-/// Whether a node runs 8cb21fcb or a later release, which can remove members and take a drain back. Its version does
-/// not show that, but this route came with the same release.
-fn has_member_commands(node: &Node) -> bool {
-    node.get("/api/report").starts_with("HTTP/1.0 200")
-}
-
 /// The findings of doctor through a node, apart from that about releases.
 fn problems(node: &Node) -> Vec<String> {
     let found = findings(doctor(&[node])).into_iter().map(|(finding, _)| finding);
@@ -46,18 +40,12 @@ fn doctor_and_remove_work_beside_it() {
     }
     let found = first.get("/api/findings");
     assert!(found.contains("nodes have different releases"), "{found}");
-    assert_eq!(found.contains("an earlier one on n2"), !has_member_commands(&older), "{found}");
     drop(third);
     for node in [&first, &older] {
         eventually("n3 is down", || (problems(node) == ["n3 is down"]).then_some(()));
     }
     let (code, _, error) = run(&older, &["remove", "n3"]);
-    if has_member_commands(&older) {
-        assert_eq!(code, Some(0), "{error}");
-    } else {
-        assert!(code == Some(1) && error.contains("this release cannot remove members"), "{error}");
-        assert_eq!(run(&first, &["remove", "n3"]).0, Some(0));
-    }
+    assert_eq!(code, Some(0), "{error}");
     sees(&older, "n1 alive, n2 alive");
     finds(&older, "k", "v");
     drop(first);
@@ -67,7 +55,7 @@ fn doctor_and_remove_work_beside_it() {
 
 #[test]
 #[ignore = "needs OLDER_BIN: make upgrade"]
-fn a_cancelled_drain_that_needs_its_vote_ends_and_joins_again() {
+fn a_drain_is_cancelled_with_its_vote() {
     let first = node("n1", &[], &[]);
     let older = older_node("n2", &[&first], &[]);
     sees(&first, "n1 alive, n2 alive");
@@ -79,9 +67,5 @@ fn a_cancelled_drain_that_needs_its_vote_ends_and_joins_again() {
     for node in [&first, &older] {
         sees(node, "n1 alive, n2 alive");
         finds(node, "k", "v");
-    }
-    // A later release votes to take the drain back, so the node need not leave first.
-    if !has_member_commands(&older) {
-        assert_eq!(cluster(&older)["epoch"], before + 4);
     }
 }

@@ -1,8 +1,5 @@
-//! Full nodes of an earlier release save their items, and this tree loads them all with the same `-m`. `OLDER_BIN` names
-//! the program of that release; `scripts/upgrade.sh` sets it for each one.
-
-use std::collections::BTreeSet;
-use std::path::Path;
+//! Full nodes of the last release save their items, and this tree loads them all with the same `-m`. `OLDER_BIN` names
+//! the program of that release; `scripts/upgrade.sh` sets it.
 
 use crate::older_release::older_node;
 use crate::real::{MEMRING, Node, empty_folder, eventually};
@@ -24,9 +21,6 @@ const WORKLOADS: [&[usize]; 10] = [
     &[20, 3000, 15_430, 17_000, 62_000, 300_000],
 ];
 
-/// Long enough not to occur by chance in a file.
-const KEY_START: &str = "key-";
-
 /// Requests that are sent before their answers are read.
 const BATCH: usize = 50;
 
@@ -35,7 +29,7 @@ fn fill(node: &Node, sizes: &[usize]) -> usize {
     let keys = (MEMORY_MB << 20) * 5 / 4 * sizes.len() / sizes.iter().sum::<usize>();
     let set = |key: usize| {
         let size = sizes[key % sizes.len()];
-        format!("set {KEY_START}{key}. 0 {} {size}\r\n{}\r\n", key % 2 * 3600, "x".repeat(size))
+        format!("set key-{key} 0 {} {size}\r\n{}\r\n", key % 2 * 3600, "x".repeat(size))
     };
 
     let mut client = node.client();
@@ -51,28 +45,12 @@ fn fill(node: &Node, sizes: &[usize]) -> usize {
 }
 
 /// Stops a node, and returns how many items it has saved. It can still evict after a client has counted them.
-fn stop(node: &mut Node, folder: &Path) -> usize {
+fn stop(node: &mut Node) -> usize {
     node.stop().expect("it stops");
 
-    let is_of_c1ad7e1 = |line: &str| line.contains(" items are kept in ");
-    let is_about_saving = |line: &String| line.contains(" items to ") || is_of_c1ad7e1(line);
-    let line = node.follow_log().find(is_about_saving).expect("it logs the saved items");
-
-    // That release saves some items twice, and counts them twice.
-    if is_of_c1ad7e1(&line) {
-        return distinct_keys(&folder.join("items.snapshot"));
-    }
-
+    let line = node.follow_log().find(|line| line.contains(" items to ")).expect("it logs the saved items");
     let count = line.split(" items ").next().and_then(|before| before.rsplit(' ').next()?.parse().ok());
     count.expect("a number of items")
-}
-
-fn distinct_keys(snapshot: &Path) -> usize {
-    let bytes = std::fs::read(snapshot).expect("the snapshot");
-    let text = String::from_utf8_lossy(&bytes);
-
-    let numbers = text.split(KEY_START).skip(1).filter_map(|rest| Some(rest.split_once('.')?.0));
-    numbers.collect::<BTreeSet<_>>().len()
 }
 
 fn wait_started(node: &Node) {
@@ -89,7 +67,7 @@ fn upgrade_full_node(sizes: &[usize], options: &[&str]) {
     let keys = fill(&node, sizes);
 
     for start in ["first", "second"] {
-        let saved = stop(&mut node, &folder);
+        let saved = stop(&mut node);
         assert!((keys / 2..keys).contains(&saved), "{sizes:?}: the node is full with {saved} of {keys} items");
 
         node.set_program(MEMRING).start().expect("it starts");
