@@ -70,6 +70,7 @@ mod repeated_results;
 mod restarts;
 mod ring;
 mod rings;
+mod saved_files;
 mod secure;
 mod serve;
 mod serving;
