@@ -854,8 +854,8 @@ mutant voided_set_repeated short_writes/a_set_that_a_lookup server/engine/src/wo
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_repeated retries/a_retried_delete server/engine/src/worker/write/attempt.rs \
-  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(memring_messages::Retry::InDoubt)'
+  'allow_current_terms(ctx, write);' \
+  'allow_current_terms(ctx, write); if write.retry == Some(memring_messages::Retry::InDoubt) { write.id = WriteId::NONE; }'
 mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds server/engine/src/worker/write/apply.rs \
   'may_have_attempt.then_some(' \
   'false.then_some('
@@ -863,14 +863,14 @@ mutant voided_set_in_seeds sim server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_in_seeds sim server/engine/src/worker/write/attempt.rs \
-  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(memring_messages::Retry::InDoubt)'
+  'allow_current_terms(ctx, write);' \
+  'allow_current_terms(ctx, write); if write.retry == Some(memring_messages::Retry::InDoubt) { write.id = WriteId::NONE; }'
 mutant voided_set_in_races races/a_set server/engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
 mutant lost_write_in_races races/a_set server/engine/src/worker/write/attempt.rs \
-  'write.may_have_run_before() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(memring_messages::Retry::InDoubt)'
+  'allow_current_terms(ctx, write);' \
+  'allow_current_terms(ctx, write); if write.retry == Some(memring_messages::Retry::InDoubt) { write.id = WriteId::NONE; }'
 mutant lineage_not_kept short_writes/a_voided_set_succeeds server/engine/src/state/copies/lineage.rs \
   'self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage })' \
   'drop((token, stamp, lineage))'
@@ -1041,11 +1041,11 @@ mutant late_attempt_wins_in_seeds sim/a_long_outage server/engine/src/worker/wri
   'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })' \
   'None'
 mutant same_token_hides_write level_one/a_client_reads_a_value server/engine/src/worker/write/own_copy.rs \
-  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
-  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
+  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp {' \
+  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp {'
 mutant same_token_hides_write_in_seeds sim/a_long_outage server/engine/src/worker/write/own_copy.rs \
-  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
-  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
+  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp {' \
+  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp {'
 mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
   'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
   'if false {'
