@@ -32,6 +32,7 @@ impl PeerFeatures {
     }
 
     /// Whether a member is known to lack `feature`.
+    #[expect(dead_code, reason = "the first feature after 0.6.0 needs it")]
     pub(crate) fn lacks(&self, topology: &Topology, slot: Slot, feature: Features) -> bool {
         self.supports(topology, slot, feature) == Some(false)
     }
