@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Checks that the published crates keep the API of the last release in tests/tests/releases.rs: scripts/semver.sh [COMMIT]
 # Each crate is compared with its default features, with none, and with all that the release has. The rules are those of a minor
-# release, so a new version number excuses nothing. The feature `peer` of memring-protocol is for memring's own nodes, and is left
-# out. Needs git's history, and keeps its results in target/semver.
+# release, so a new version number excuses nothing. memring-protocol is left out: only what the client exports of it is
+# promised. Needs git's history, and keeps its results in target/semver.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -25,14 +25,11 @@ list_cases() {
 import json, sys
 
 for crate in json.load(sys.stdin)["packages"]:
-    if crate["publish"] == []:
-        continue
-
-    print(crate["name"], "none")
-    if "peer" in crate["features"]:
+    if crate["publish"] == [] or crate["name"] == "memring-protocol":
         continue
 
     print(crate["name"], "default")
+    print(crate["name"], "none")
 
     features = set(crate["features"]) - {"default"}
     if features != set(crate["features"].get("default", [])):
