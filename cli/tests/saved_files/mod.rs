@@ -146,8 +146,11 @@ fn a_full_cluster_has_its_cold_items_and_their_witness_records() {
     for_each_release("8cb21fcb", "cold", |_, folder| {
         let cluster = two_members(folder, &["--cold-replicas", "1", "-m", "8"]);
         for node in &cluster.nodes {
-            let [items, witnesses] = ["curr_items", "witness_records"].map(|name| node.client().stat(name));
-            assert!(witnesses > 0 && items + witnesses == ITEMS as u64, "{items} items, {witnesses} records");
+            // A node may just be dropping spare copies, and does not read both counts in one instant.
+            eventually("each item has its value or a witness record", || {
+                let [items, witnesses] = ["curr_items", "witness_records"].map(|name| node.client().stat(name));
+                (witnesses > 0 && items + witnesses == ITEMS as u64).then_some(())
+            });
         }
         assert_has_items(&cluster.nodes[0], 0..ITEMS, 8000);
     });
