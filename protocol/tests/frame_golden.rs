@@ -537,6 +537,7 @@ fn status() -> NodeStatus {
         is_cluster_time: true,
         wall: None,
         prefix_digest: None,
+        last_answer: None,
         flush: flush(),
     }
 }

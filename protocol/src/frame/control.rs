@@ -1,7 +1,8 @@
 //! Encodes and decodes control messages (pings, votes, statistics) with bincode, and checks the lengths of their lists.
 //!
 //! In a frame with millisecond precision, a pong is followed by the sender's wall clock: a u64 in unix milliseconds, or
-//! 0 if unknown. The digest of the table of prefix flushes (u64) may follow that.
+//! 0 if unknown. The digest of the table of prefix flushes (u64) may follow that. A ping, and a pong with that digest, may
+//! end with a [`LastAnswer`] (two u64).
 //!
 //! Earlier releases refuse a stats reply of more than 128 entries, and ignore names that they do not know. So a longer
 //! list travels as its first 127 entries and one more, whose name holds the others: `packed/1`, then `\nCOUNT NAME` for
@@ -13,7 +14,7 @@ use super::reader::Reader;
 use crate::codec::{self, CodecError};
 use crate::entry::UnixMillis;
 use crate::limits::{CONTROL_BYTES_MAX, PREPARE_PARTITIONS_MAX, STATS_MAX};
-use crate::message::{ControlReply, ControlRequest};
+use crate::message::{ControlReply, ControlRequest, LastAnswer, NodeStatus};
 
 /// Entries of a stats reply on the wire.
 const STATS_ENTRIES_MAX: usize = 128;
@@ -27,12 +28,19 @@ const PACKED_BYTES_MAX: usize = CONTROL_BYTES_MAX / 4 * 3;
 
 pub(super) fn put_request(request: &ControlRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_request(request)?;
-    Ok(codec::encode(request, writer.buffer())?)
+    codec::encode(request, writer.buffer())?;
+    if let ControlRequest::Ping(status) = request {
+        put_last_answer(status, writer);
+    }
+    Ok(())
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ControlRequest, FrameError> {
-    let request = codec::decode(reader.rest())?;
+    let mut request = codec::decode(reader.rest())?;
     check_request(&request)?;
+    if let ControlRequest::Ping(status) = &mut request {
+        status.last_answer = take_last_answer(reader)?;
+    }
     Ok(request)
 }
 
@@ -46,7 +54,10 @@ pub(super) fn put_reply(reply: &ControlReply, writer: &mut Writer<'_>) -> Result
     }
     if let (ControlReply::Pong(status), true) = (reply, writer.has_millis()) {
         writer.u64(status.wall.map_or(0, |wall| wall.0));
-        status.prefix_digest.into_iter().for_each(|digest| writer.u64(digest));
+        if let Some(digest) = status.prefix_digest {
+            writer.u64(digest);
+            put_last_answer(status, writer);
+        }
     }
     Ok(())
 }
@@ -61,8 +72,23 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<ControlReply, FrameE
     if let (ControlReply::Pong(status), true) = (&mut reply, reader.has_millis()) {
         status.wall = Some(UnixMillis(reader.u64()?)).filter(|wall| wall.0 > 0);
         status.prefix_digest = if reader.rest().is_empty() { None } else { Some(reader.u64()?) };
+        status.last_answer = take_last_answer(reader)?;
     }
     Ok(reply)
+}
+
+fn put_last_answer(status: &NodeStatus, writer: &mut Writer<'_>) {
+    if let Some(LastAnswer { generation, at }) = status.last_answer {
+        writer.u64(generation);
+        writer.u64(at);
+    }
+}
+
+fn take_last_answer(reader: &mut Reader<'_>) -> Result<Option<LastAnswer>, FrameError> {
+    if reader.rest().is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(LastAnswer { generation: reader.u64()?, at: reader.u64()? }))
 }
 
 fn pack(counts: &[(String, u64)]) -> Vec<(String, u64)> {
@@ -125,6 +151,33 @@ mod tests {
     use super::*;
     use crate::frame::{HEADER_BYTES, decode, encode};
     use crate::message::{Message, Reply, RequestId};
+
+    #[test]
+    fn a_ping_and_a_pong_end_with_the_last_answer() {
+        let ping = NodeStatus {
+            name: crate::ring::NodeName::new("n1").unwrap(),
+            generation: 1,
+            epoch: crate::ring::Epoch(1),
+            synced_permille: 0,
+            now: UnixMillis(1),
+            is_cluster_time: true,
+            wall: None,
+            prefix_digest: None,
+            last_answer: Some(LastAnswer { generation: 2, at: 3 }),
+            flush: Default::default(),
+        };
+        let pong = ControlReply::Pong(NodeStatus { prefix_digest: Some(7), ..ping.clone() });
+
+        for message in [
+            Message::Request(RequestId(1), crate::message::Request::Control(ControlRequest::Ping(ping))),
+            Message::Reply(RequestId(1), Reply::Control(pong)),
+        ] {
+            let mut bytes = BytesMut::new();
+            encode(&message, &mut bytes).unwrap();
+            assert!(bytes.ends_with(&[2_u64.to_le_bytes(), 3_u64.to_le_bytes()].concat()));
+            assert_eq!(decode(&mut bytes), Ok(Some(message)));
+        }
+    }
 
     fn counts(len: usize, prefix_bytes: usize) -> Vec<(String, u64)> {
         let prefix = "p".repeat(prefix_bytes);

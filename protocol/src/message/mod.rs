@@ -431,6 +431,18 @@ pub struct NodeStatus {
     /// The digest of its table of prefix flushes. Sent only in pongs.
     #[serde(skip)]
     pub prefix_digest: Option<u64>,
+    /// In a ping, the receiver's last answer. In a pong, the latest time that the receiver's pings have named.
+    #[serde(skip)]
+    pub last_answer: Option<LastAnswer>,
     /// Its flush state.
     pub flush: FlushState,
+}
+
+/// When a process has last had an answer to its pings from one peer. By this it notices that it was reverted to a snapshot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LastAnswer {
+    /// The generation of the process that the message is meant for.
+    pub generation: u64,
+    /// The monotonic time of the process that pings, in microseconds.
+    pub at: u64,
 }

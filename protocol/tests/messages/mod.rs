@@ -471,6 +471,7 @@ fn status() -> BoxedStrategy<NodeStatus> {
             is_cluster_time: settled,
             wall: None,
             prefix_digest: None,
+            last_answer: None,
             flush,
         })
         .boxed()

@@ -11,7 +11,7 @@
 //! | Which peers should this node use? | [`health`], [`links`], [`ping_schedule`] |
 //! | Who should lead a partition? | [`leadership`] |
 //! | May a node that is cut off serve, and may a move end without it? | [`lease`] |
-//! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
+//! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`revert`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
 //! | What time is it, and when may a flush be forgotten? | [`now`], [`clocks`], [`stop_time`], [`prefix_retention`] |
 //! | Which of two writes is later? | [`clock`] |
@@ -44,6 +44,7 @@ pub mod read;
 pub mod recovery;
 pub mod repair;
 pub mod restart;
+pub mod revert;
 pub mod ring;
 pub mod runs;
 pub mod saved_copies;

@@ -13,8 +13,11 @@ impl Features {
     /// What release 0.6.0 supports, and so every peer. It takes the bits 0 to 23, and bit 63 marks a control link.
     pub const V0_6: Self = Self(frame::REQUIRED_FEATURES);
 
+    /// A ping may carry the time of the receiver's last answer.
+    pub const REVERT_CHECKS: Self = Self(1 << 25);
+
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_6;
+    pub const CURRENT: Self = Self::V0_6.with(Self::REVERT_CHECKS);
 
     /// Whether the set has all of `features`.
     #[inline]

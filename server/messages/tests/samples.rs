@@ -542,6 +542,7 @@ fn status() -> NodeStatus {
         is_cluster_time: true,
         wall: None,
         prefix_digest: None,
+        last_answer: None,
         flush: flush(),
     }
 }

@@ -110,6 +110,13 @@ impl Control {
     }
 
     fn on_pong(&mut self, now: Now, pong: Pong<'_>, status_version: u64, effects: &mut Vec<Effect>) {
+        if self.peers.reverts.on_pong(now.mono, pong.status) {
+            let name = &pong.status.name;
+            let reason =
+                format!("{name} has seen a later state of this process, which was reverted to a snapshot: it stops");
+            return self.exit_without_copies(reason, effects);
+        }
+
         self.peers.note_exchange(pong.peer, status_version);
         self.time.record_clock(now, pong.sent, pong.status);
         self.peers.record_status(pong.status, &self.time);

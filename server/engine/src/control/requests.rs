@@ -2,7 +2,7 @@
 
 use memring_cluster::now::Now;
 use memring_messages::{Message, Reply, Request};
-use memring_protocol::message::{ControlReply, ControlRequest, RecoveryRequest, Refusal, RequestId};
+use memring_protocol::message::{ControlReply, ControlRequest, NodeStatus, RecoveryRequest, Refusal, RequestId};
 use memring_store::KnownEntries;
 
 use super::Control;
@@ -42,7 +42,9 @@ impl Control {
                 self.peers.on_ping(now, &status, &self.time);
                 self.runs.on_status(&self.shared, &status);
                 self.fence.on_status(now.mono, &self.shared.topology(), &status);
-                Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
+
+                let last_answer = self.peers.reverts.on_ping(&status);
+                Reply::Control(ControlReply::Pong(NodeStatus { last_answer, ..self.peers.status(now, &self.time) }))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
                 self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));

@@ -208,12 +208,8 @@ impl Control {
         self.copies.on_name_conflict();
     }
 
-    /// Makes this process exit, because another process has its node name. Until it has exited, it answers no client
-    /// from its own copies.
+    /// Makes this process exit, because another process has its node name.
     fn yield_name(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
-        self.shared.lifecycle.note_stopping();
-        self.shared.set_topology(Topology::default());
-
         let NodeId { name, peer: there, .. } = to;
         let here = self.shared.settings().peer;
         let reason = if had_name {
@@ -223,6 +219,13 @@ impl Control {
         } else {
             format!("{name} already runs at {there}: this process at {here} stops. Give it another --name")
         };
+        self.exit_without_copies(reason, effects);
+    }
+
+    /// Makes this process exit. Until it has, it answers no client from its own copies.
+    pub(super) fn exit_without_copies(&mut self, reason: String, effects: &mut Vec<Effect>) {
+        self.shared.lifecycle.note_stopping();
+        self.shared.set_topology(Topology::default());
         effects.push(Effect::Exit(reason));
     }
 

@@ -20,10 +20,11 @@ use memring_cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, c
 use memring_cluster::membership::MemberView;
 use memring_cluster::now::{Mono, Now};
 use memring_cluster::ping_schedule::{PingCandidate, PingSchedule};
-use memring_messages::Request;
+use memring_cluster::revert::RevertDetector;
+use memring_messages::{Features, Request};
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
-use memring_protocol::message::{ControlRequest, NodeStatus};
+use memring_protocol::message::{ControlRequest, LastAnswer, NodeStatus};
 use memring_protocol::ring::{Epoch, MemberState, RingMember};
 use memring_protocol::version::Slot;
 
@@ -99,6 +100,7 @@ pub(super) struct PeerMonitor {
     /// Since when every tick was on time.
     awake_since: Mono,
     lease: LeaseRecord,
+    pub(super) reverts: RevertDetector,
     advertised: Option<AdvertisedStatus>,
     /// Rises with each change of `advertised`.
     status_version: u64,
@@ -111,6 +113,7 @@ pub(super) struct PeerMonitor {
 impl PeerMonitor {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
+            reverts: RevertDetector::new(shared.settings().generation),
             shared,
             peers: LiteMap::new(),
             generations: LiteMap::new(),
@@ -136,6 +139,7 @@ impl PeerMonitor {
             wall: time.own_wall(now),
             // A full flush removes older prefix flushes from their table. Read it second, so that neither is missed.
             prefix_digest: Some(self.shared.store.prefixes().digest()),
+            last_answer: None,
             flush: self.shared.store.flush(),
         }
     }
@@ -163,10 +167,17 @@ impl PeerMonitor {
         let status_version = self.status_version;
         for peer in peers {
             self.peers.entry(peer).or_default().health.on_ping(now.mono);
-            let request = Request::Control(ControlRequest::Ping(status.clone()));
+            let status = NodeStatus { last_answer: self.last_answer(&topology, peer), ..status.clone() };
+            let request = Request::Control(ControlRequest::Ping(status));
             calls.send(now, peer, CallKind::Ping { sent: now.mono, status_version }, request, effects);
         }
         is_busy
+    }
+
+    fn last_answer(&self, topology: &Topology, peer: SocketAddr) -> Option<LastAnswer> {
+        let slot = topology.slot_at(peer)?;
+        let is_supported = self.shared.features.supports(topology, slot, Features::REVERT_CHECKS)?;
+        is_supported.then_some(self.reverts.for_ping(&topology.peer(slot)?.name))
     }
 
     fn due_members(&mut self, now: Now, topology: &Topology) -> DuePings {
