@@ -4,12 +4,13 @@
 //! or a link changes. To keep that cheap, a group takes only a few array lookups, unless a link between its own members
 //! is cut.
 
-use memring_protocol::key::Partition;
+use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
 use super::{Presence, RingSnapshot};
 use crate::departure::needed_to_stop;
+use crate::lease::lease_quorum;
 use crate::links::LinkMap;
 
 type BySlot<T> = [T; SLOTS_MAX as usize];
@@ -34,6 +35,12 @@ impl QuorumTotals {
         }
 
         let voters: Vec<Slot> = ring.config.voters().map(|voter| voter.slot).collect();
+        let voters_up = voters.iter().filter(|slot| ring.is_up(**slot)).count();
+        if !ring.level.is_one() && voters_up < lease_quorum(voters.len(), ring.config.is_in_transition()) {
+            // The leases are about to expire, if they have not yet.
+            totals.without_quorum = usize::from(PARTITIONS);
+        }
+
         let can_vote = |presence| matches!(presence, Presence::Ready | Presence::Copying);
         totals.note_indispensable(&members.group(&voters), can_vote);
         totals
