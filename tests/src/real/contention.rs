@@ -69,7 +69,7 @@ impl ContendedKeys {
                 continue;
             }
 
-            let (key, action) = self.choose(ctx, &mut random);
+            let (key, action) = self.choose(&mut random);
             let name = format!("contest-{key}");
             let request = request_for(&name, action, &mut random);
             let exchange = client.request(node, &name, request).expect("it is connected");
@@ -87,18 +87,11 @@ impl ContendedKeys {
         ContentionLog { history, transcript: client.finish() }
     }
 
-    fn choose(&self, ctx: &ClientContext, random: &mut StdRng) -> (usize, KeyAction) {
+    fn choose(&self, random: &mut StdRng) -> (usize, KeyAction) {
         let mut pool = self.pool.lock();
         let (slot, number) = (pool.random_slot(random), self.numbers.fetch_add(1, Ordering::Relaxed) + 1);
         let (key, token) = pool.begin(slot, random);
-
-        loop {
-            match random_action(random, number, token) {
-                // Earlier releases repeat these. The registers, which have one writer each, still get sets and deletes.
-                KeyAction::Set(_) | KeyAction::Delete | KeyAction::Touch | KeyAction::ReadAndTouch if ctx.is_mixed => {}
-                action => return (key, action),
-            }
-        }
+        (key, random_action(random, number, token))
     }
 }
 

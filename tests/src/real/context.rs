@@ -28,9 +28,6 @@ pub struct ClientContext {
     pub unmet: UnmetReply,
     /// Whether keys may be evicted.
     pub memory: Memory,
-    /// Whether a node may run an earlier release. Up to 0.3.0, a set, delete or touch can take effect twice, and a
-    /// repeated delete reports success whatever it found.
-    pub is_mixed: bool,
     /// The seed of all random choices.
     pub seed: u64,
     /// Writes of registers that were acknowledged.
@@ -56,7 +53,6 @@ impl ClientContext {
             clients,
             unmet,
             memory: Memory::Free,
-            is_mixed: false,
             seed,
             acknowledged,
             in_doubt,

@@ -141,7 +141,7 @@ fn cut_off(namespaces: &NetNamespaces) -> Result<(), String> {
 fn use_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) -> Result<Vec<String>, String> {
     let seconds = change_keys(majority, cut_us, options.memory)?;
     println!("minority: the other two had changed every key {seconds:.1} s after the cut");
-    query_majority(majority, cut_us, options)
+    query_majority(majority, cut_us)
 }
 
 fn error_text(error: io::Error) -> String {
@@ -278,7 +278,7 @@ fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
 }
 
 /// Tests every command on both nodes of the majority, with a present and an absent key.
-fn query_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) -> Result<Vec<String>, String> {
+fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
     let (mut wrong, mut total, mut refused) = (Vec::new(), 0, 0);
     for (number, node) in majority.iter().enumerate() {
         for (command, Case(request, ends, present, absent, allowed)) in COMMANDS.iter().enumerate() {
@@ -298,12 +298,9 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) 
 
                     let may_be_unmet =
                         line.starts_with("SERVER_ERROR ") || (*allowed == Miss && (line == "END" || line == "EN"));
-                    // Up to 0.3.0, a repeated delete reports success whatever it found.
-                    let may_be_repeated =
-                        options.older.is_some() && (line == "DELETED" || (request.starts_with("md ") && line == "HD"));
 
                     let why = format!("{request:?}: {line}");
-                    if may_be_unmet || may_be_repeated { Ok(Err(why)) } else { Err(io::Error::other(why)) }
+                    if may_be_unmet { Ok(Err(why)) } else { Err(io::Error::other(why)) }
                 });
                 match outcome {
                     Ok(more) => refused += more,

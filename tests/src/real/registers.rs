@@ -255,7 +255,7 @@ impl<'a> RegisterClient<'a> {
             }),
             (RegisterAction::Write(_), "STORED" | "HD", _) => RegisterOutcome::Acknowledged,
             (RegisterAction::Delete(number), "DELETED" | "HD", _) => {
-                if self.written[op.key / CLIENTS].is_absent() && !self.ctx.is_mixed {
+                if self.written[op.key / CLIENTS].is_absent() {
                     let name = key_name(op.key);
                     self.log.unexpected.push(format!("{name}: delete {number} got {word} for an absent key"));
                 }

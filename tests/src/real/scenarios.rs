@@ -85,9 +85,7 @@ impl FaultOptions {
     }
 
     pub(super) fn context(&self, cluster: &Cluster, unmet: UnmetReply) -> ClientContext {
-        let mut ctx = ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory);
-        ctx.is_mixed = self.older.is_some();
-        ctx
+        ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory)
     }
 
     /// Returns the binary that each node runs.
