@@ -190,7 +190,11 @@ fn an_interrupted_import_continues() {
     const ITEMS: usize = 300;
 
     for_each_release("b9dcb62", "import", |_, folder| {
-        let [source, target] = [lone_node(), lone_node()];
+        let [mut source, mut target] = [lone_node(), lone_node()];
+        for node in [&mut source, &mut target] {
+            node.wait_until(|node| node.check_healthy(1)).expect("it founds a ring");
+        }
+
         let sets = (0..ITEMS).map(|number| format!("set k{number} 0 0 1 noreply\r\nx\r\n"));
         send_and_quit(&source, &sets.collect::<String>());
 

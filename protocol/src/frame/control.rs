@@ -149,7 +149,7 @@ mod tests {
     use bytes::BytesMut;
 
     use super::*;
-    use crate::frame::{HEADER_BYTES, decode, encode};
+    use crate::frame::{ExpiryFormat, HEADER_BYTES, decode, encode, encode_unfragmented};
     use crate::message::{Message, Reply, RequestId};
 
     #[test]
@@ -173,7 +173,7 @@ mod tests {
             Message::Reply(RequestId(1), Reply::Control(pong)),
         ] {
             let mut bytes = BytesMut::new();
-            encode(&message, &mut bytes).unwrap();
+            encode_unfragmented(&message, ExpiryFormat::Milliseconds, &mut bytes).unwrap();
             assert!(bytes.ends_with(&[2_u64.to_le_bytes(), 3_u64.to_le_bytes()].concat()));
             assert_eq!(decode(&mut bytes), Ok(Some(message)));
         }

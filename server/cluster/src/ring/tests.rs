@@ -290,6 +290,7 @@ impl World {
             Event::Synced { name, generation, epoch } => {
                 if self.is_up(&name) && self.hosts[&name].config.generation == generation {
                     self.act(name.as_str(), |consensus, now, out| consensus.on_synced(now, epoch, out));
+                    self.act(name.as_str(), |consensus, now, out| consensus.on_fenced(now, epoch, out));
                 }
             }
         }
