@@ -418,10 +418,37 @@ mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond server/cluster
 mutant flush_not_told_in_pings flush/a_flush_spreads server/engine/src/control/peers/mod.rs \
   'self.shared.flushes().merge(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
-mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader server/engine/src/worker/write/leader.rs \
-  'if !ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {' \
-  'if false {'
-mutant unreachable_not_waited_for flush/a_counter_that_was_flushed server/engine/src/worker/command/flush.rs \
+mutant orders_out_of_touch flush_barrier/counters_in_use_do_not_survive_on_a_leader_that_the server/engine/src/worker/write/barrier.rs \
+  'ctx.shared.flush_sync.is_leased(ctx.topology, key.partition(), stamp)' \
+  '(stamp <= Stamp::MAX)'
+mutant flush_holds_nothing flush_barrier/counters_in_use_do_not_survive_a_flush server/engine/src/state/flush/holds.rs \
+  'key.as_bytes().starts_with(&hold.prefix)' \
+  'key.as_bytes() == &hold.prefix[..]'
+mutant flush_below_leases flush_barrier/counters_in_use_do_not_survive_on_a_leader_that_the server/engine/src/worker/command/flush_holders.rs \
+  'missed.map(|(_, lease)| *lease).max()' \
+  'missed.map(|_| Stamp::ZERO).max()'
+mutant lease_grows_during_hold flush_barrier/counters_in_use_do_not_survive_on_a_leader_that_the server/engine/src/state/flush/holds.rs \
+  'reported.fold(wanted, Stamp::min)' \
+  'reported.fold(wanted, Stamp::max)'
+mutant released_without_flush flush_barrier/counters_in_use_do_not_survive_on_a_leader_that_answers server/engine/src/worker/command/flush.rs \
+  '|member| self.acked.contains(&member));' \
+  '|_| true);'
+mutant released_before_majority flush_barrier/no_read_finds server/engine/src/worker/command/flush.rs \
+  'if self.round == FlushRound::Release || is_spread() {' \
+  'if is_spread() || true {'
+mutant expired_hold_counts flush_barrier/a_flush_fails server/engine/src/worker/command/flush_holders.rs \
+  'if has_lasted {' \
+  'if has_lasted || true {'
+mutant hold_never_expires flush_barrier/writes_go_on server/engine/src/state/flush/holds.rs \
+  'now.mono.after(HOLD_TIMEOUT)' \
+  'Mono(u64::MAX)'
+mutant flushed_entry_acknowledged flush_barrier/a_leader_whose_clock server/engine/src/replica/mod.rs \
+  'is_for_client && stamp <= floor' \
+  'false && is_for_client && stamp <= floor'
+mutant write_crosses_delayed_flush flush_barrier/counters_in_use_do_not_survive_a_delayed server/engine/src/worker/write/barrier.rs \
+  'is_flushed(UnixMillis(stamp.unix_ms()), key, base)' \
+  'is_flushed(ctx.cluster_time(), key, base)'
+mutant unreachable_not_waited_for flush_barrier/a_leader_whose_clock server/engine/src/worker/command/flush.rs \
   'flush.acked.len() == flush.members ||' \
   'true ||'
 mutant due_flush_is_replaced flush/a_delayed_flush_that_is_due server/engine/src/worker/command/flush.rs \
@@ -433,18 +460,18 @@ mutant due_prefix_flush_not_sent prefix_flush/a_delayed_prefix_flush_that_is_due
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced server/store/src/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'
-mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses server/engine/src/worker/command/flush.rs \
-  'if is_on_each_majority(layout, &acked) {' \
-  'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
+mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses server/engine/src/worker/command/flush_holders.rs \
+  'if layout.config.members.iter().all(|member| is_included[member.slot.index()]) {' \
+  'if nodes.len() >= majority(layout.config.members.len()) {'
 mutant flushed_replica_is_witness rules/a_replica_that_has_flushed server/engine/src/replica/read.rs \
   'shared.store.replication().absence_mark(now, key)' \
   'shared.store.replication().eviction_mark(key.partition())'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off server/engine/src/control/prefixes.rs \
-  'Some(digest) if digest == own.digest() =>' \
-  'Some(digest) if digest == own.digest() || digest != 0 =>'
-mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader server/engine/src/worker/write/flush_sync.rs \
-  'ctx.shared.flushes().merge_page(&page);' \
-  'ctx.shared.flushes().merge(page.flush);'
+  'if status.prefix_digest != Some(own.digest()) {' \
+  'if status.prefix_digest.is_none() {'
+mutant prefixes_not_in_leases flush_barrier/a_leader_whose_clock server/engine/src/worker/write/flush_sync.rs \
+  'ctx.shared.flushes().merge_prefix_reply(&report.flushes);' \
+  'ctx.shared.flushes().merge(report.flushes.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only server/cluster/src/prefix_retention.rs \
   'if compared_at.is_none_or(|at| at <= retiring.begins) {' \
   'if compared_at.is_none() || now <= retiring.begins {'
@@ -1053,8 +1080,8 @@ mutant lookup_outlives_flush flush/a_flush_during_a_lookup server/engine/src/wor
   'was_found_absent || is_flushed' \
   'was_found_absent || (is_flushed && false)'
 mutant late_attempt_outlives_flush flush/a_late_attempt server/engine/src/worker/write/apply.rs \
-  'if ctx.shared.flush_sync.has_flush_since(request.id) &&' \
-  'if false &&'
+  'flush.is_some() && self.lookup_of_term()' \
+  'false && self.lookup_of_term()'
 
 # Replicas with different -I.
 mutant refused_set_keeps_old_value outages/a_set_that_only_some server/engine/src/worker/write/mod.rs \

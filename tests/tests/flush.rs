@@ -2,7 +2,7 @@
 
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::share_of;
-use memring_tests::sim::steps::{ALL, millis, seconds};
+use memring_tests::sim::steps::{ALL, is_error, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const KEYS: usize = 40;
@@ -62,6 +62,9 @@ fn a_flush_during_a_lookup_does_not_let_an_append_continue_from_an_overwritten_v
         cluster.run_for(millis(100));
         cluster.move_to_disk(0);
         cluster.crash(1);
+
+        // The flush must not wait for the stamp leases of node 1.
+        cluster.run_for(millis(500));
         cluster.network.heal();
         cluster.run_for(millis(600));
 
@@ -79,6 +82,8 @@ fn a_flush_during_a_lookup_does_not_let_an_append_continue_from_an_overwritten_v
         }
         cluster.run_for(seconds(2));
 
+        let answers = cluster.take_answers_to(0..KEYS as u64);
+        assert!(answers.len() == KEYS && !answers.iter().any(|answer| is_error(&answer.response)), "{answers:?}");
         for key in &keys {
             assert_ne!(cluster.get(0, key).as_deref(), Some("v+"), "{key}, seed {seed}");
         }

@@ -18,6 +18,7 @@ mod events;
 mod evictions;
 mod faults;
 mod flush;
+mod flush_barrier;
 mod hint_disk;
 mod idle;
 mod large_partitions;

@@ -34,8 +34,14 @@ impl HybridClock {
         let first = |latest: u64| Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot));
         let last = |latest: u64| first(latest).0 + (count as u64 - 1) * STAMP_STEP;
 
-        let previous = self.latest.try_update(Ordering::Relaxed, Ordering::Relaxed, |latest| Some(last(latest)));
+        let previous = self.latest.try_update(Ordering::AcqRel, Ordering::Relaxed, |latest| Some(last(latest)));
         Stamp(last(previous.expect("the update always gives a value")))
+    }
+
+    /// Advances the clock to `now`, and returns it. A thread that gets a later stamp sees all that the caller has done.
+    pub fn fence(&self, now: UnixMillis) -> Stamp {
+        let present = Stamp::end_of(now.0.saturating_sub(1));
+        Stamp(self.latest.fetch_max(present.0, Ordering::AcqRel)).max(present)
     }
 
     /// Advances the clock to a stamp from another node.

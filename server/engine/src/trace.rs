@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
 
-use memring_messages::{Message, Reply, Request};
+use memring_messages::{FlushRequest, Message, Reply, Request};
 use memring_protocol::key::Token;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, ReadMode, ReadResult, RequestId, WriteReply,
@@ -149,6 +149,9 @@ impl<'a> Tracer<'a> {
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.ranges.len()),
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
+            Request::Flush(FlushRequest::Hold { .. }) => "hold writes".to_owned(),
+            Request::Flush(FlushRequest::Release(_)) => "release writes".to_owned(),
+            Request::Flush(FlushRequest::Lease { .. }) => "stamp lease".to_owned(),
             Request::FlushState(_) => "flush state".to_owned(),
             Request::LogFlush(_) => "log a flush".to_owned(),
             Request::Recovery(_) => "recovery".to_owned(),
@@ -252,6 +255,8 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::AntiEntropy(_) => "anti-entropy".to_owned(),
         Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
+        Reply::Flush(report) => format!("flushes and {} stamp leases", report.leases.len()),
+        Reply::Released(has_lasted) => if *has_lasted { "released" } else { "the hold has expired" }.to_owned(),
         Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),
         Reply::Stats(_) => "stats".to_owned(),
         Reply::FeedAnnouncement(_) => "subscriptions and notes".to_owned(),

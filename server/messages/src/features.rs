@@ -13,11 +13,14 @@ impl Features {
     /// What release 0.6.0 supports, and so every peer. It takes the bits 0 to 23, and bit 63 marks a control link.
     pub const V0_6: Self = Self(frame::REQUIRED_FEATURES);
 
+    /// The holds of a flush, and stamp leases.
+    pub const FLUSH_HOLDS: Self = Self(1 << 24);
+
     /// A ping may carry the time of the receiver's last answer.
     pub const REVERT_CHECKS: Self = Self(1 << 25);
 
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_6.with(Self::REVERT_CHECKS);
+    pub const CURRENT: Self = Self::V0_6.with(Self::FLUSH_HOLDS).with(Self::REVERT_CHECKS);
 
     /// Whether the set has all of `features`.
     #[inline]

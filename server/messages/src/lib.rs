@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `message`, `write`, `lineage`, `links`, `runs`, `anti_entropy`, `status` | the messages |
+//! | `message`, `write`, `lineage`, `flush`, `links`, `runs`, `anti_entropy`, `status` | the messages |
 //! | `features` | what a peer supports |
 //! | `compat` | converts to and from the published types |
 //! | [`wire`] | messages to frames and back, for the server and the simulator |
@@ -15,6 +15,7 @@
 mod anti_entropy;
 mod compat;
 mod features;
+mod flush;
 mod lineage;
 mod links;
 mod message;
@@ -26,6 +27,7 @@ mod write;
 
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 pub use self::features::Features;
+pub use self::flush::{FlushReport, FlushRequest};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};
 pub use self::message::{Message, ReadKeys, ReadRequest, ReadResults, Reply, Request};

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 
 use crate::anti_entropy::AntiEntropyRequest;
 use crate::features::Features;
+use crate::flush::{FlushReport, FlushRequest};
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::links::{LinkReport, PreVote};
 use crate::refounding::{AbsenceTimeouts, Refounding};
@@ -64,7 +65,9 @@ pub enum Request {
     Timeouts,
     /// Requests what the receiver knows about earlier runs.
     LastRun(Box<RunQuery>),
-    /// Requests the receiver's flushes. Answered by a page without entries.
+    /// Begins or ends the hold of a flush, or requests a stamp lease.
+    Flush(FlushRequest),
+    /// Requests the flushes of a node that grants no leases. Answered by a page without entries.
     FlushState(Epoch),
     /// Merges the sender's prefix flushes, and requests the receiver's.
     Prefixes(Box<PrefixRequest>),
@@ -120,6 +123,10 @@ pub enum Reply {
     PreVote(bool),
     /// Answers [`Request::Timeouts`].
     Timeouts(AbsenceTimeouts),
+    /// Answers a hold, or a request for a lease.
+    Flush(Box<FlushReport>),
+    /// Whether the hold has lasted until this release.
+    Released(bool),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
     /// The differences between the copies.
@@ -185,6 +192,7 @@ impl Request {
             | Self::Estimate(_)
             | Self::Explain(_)
             | Self::Control(_) => Features::V0_6,
+            Self::Flush(_) => Features::FLUSH_HOLDS,
         }
     }
 }

@@ -136,7 +136,6 @@ impl Control {
         let store = &self.shared.store;
         let last_flush = store.flush().latest().max(store.prefixes().table().latest());
         self.shared.clock.rewind_to(last_flush);
-        self.shared.flush_sync.rewind_to(last_flush);
     }
 
     /// Flushes everything up to this time. Pings spread the flush before the other ring admits this node.
@@ -151,7 +150,7 @@ impl Control {
         let config = shared.topology().layout().map(|layout| layout.config.clone());
         shared.set_topology(Topology::default());
         shared.cluster.set_synced_permille(0);
-        shared.flush_sync.forget();
+        shared.flushes().forget_ring();
         self.copies.clear();
 
         let slots: Vec<Slot> = config.iter().flat_map(|config| &config.members).map(|member| member.slot).collect();

@@ -2,12 +2,10 @@
 //!
 //! Each prefix flush is a row in a node's [`PrefixTable`]. A pong carries the digest of its sender's table. If that
 //! differs from this node's, the two exchange and merge their tables. Equal digests or a finished exchange mean that
-//! the two are *in sync*, which has two uses:
+//! the two are *in sync*. A row is *retired*, or removed, once every member has had it for the retention time. Before that, a
+//! member that has missed the flush could bring the flushed items back.
 //!
-//! - A leader orders writes only while it was recently in sync with a majority of the replicas (`Shared::flush_sync`).
-//!   One of those knows each acknowledged flush, so the leader never applies a write to a flushed value.
-//! - A row is *retired*, or removed, once every member has had it for the retention time. Before that, a member that
-//!   has missed the flush could bring the flushed items back.
+//! A pong with an equal digest has reported all flushes of its sender, and so is also a stamp lease (`Shared::flush_sync`).
 
 use std::net::SocketAddr;
 
@@ -20,6 +18,7 @@ use memring_protocol::ring::NodeName;
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
+use crate::state::flush::lease_from;
 use crate::state::{Shared, Topology};
 
 /// A peer's answer to a ping.
@@ -55,7 +54,6 @@ impl PrefixSync {
         let Some(slot) = topology.slot_at(peer) else { return };
         let Some(member) = layout.config.member(slot) else { return };
 
-        shared.flush_sync.note(slot, sent);
         let is_new = self.in_sync_at.insert(member.name.clone(), sent).is_none();
         if is_new {
             self.in_sync_at.retain(|name, _| layout.config.member_named(name).is_some());
@@ -90,18 +88,16 @@ impl PrefixSync {
         }
 
         let own = shared.store.prefixes();
-        match status.prefix_digest {
-            Some(digest) if digest == own.digest() => self.record_in_sync(shared, peer, sent),
-            Some(_) => {
-                let request = shared.flushes().prefix_request((**own.table()).clone());
-                calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
-            }
-            // A node without prefix flushes has none to send.
-            None => {
-                if let Some(slot) = topology.slot_at(peer) {
-                    shared.flush_sync.note(slot, sent);
-                }
-            }
+        if status.prefix_digest != Some(own.digest()) {
+            let request = shared.flushes().prefix_request((**own.table()).clone());
+            calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
+            return;
+        }
+        self.record_in_sync(shared, peer, sent);
+
+        // With another config, the peer may not know this node, and so has recorded no lease.
+        if let Some(slot) = topology.slot_at(peer).filter(|_| status.epoch == topology.epoch()) {
+            shared.flush_sync.note(slot, lease_from(status.now.0));
         }
     }
 

@@ -44,7 +44,10 @@ impl Control {
                 self.fence.on_status(now.mono, &self.shared.topology(), &status);
 
                 let last_answer = self.peers.reverts.on_ping(&status);
-                Reply::Control(ControlReply::Pong(NodeStatus { last_answer, ..self.peers.status(now, &self.time) }))
+                Reply::Control(ControlReply::Pong(NodeStatus {
+                    last_answer,
+                    ..self.peers.pong(now, &status, &self.time)
+                }))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
                 self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));

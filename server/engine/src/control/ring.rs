@@ -133,10 +133,9 @@ impl Control {
         let topology = self.peers.lease_config(now, &topology);
         self.fence = FenceTracker::new(now.mono, me);
 
-        // The record of which members have reported their flushes is indexed by slot, and slots mean other members in
-        // another ring.
+        // Stamp leases are indexed by slot, and slots mean other members in another ring.
         if ring_before != Some(layout.config.ring_id) {
-            self.shared.flush_sync.forget();
+            self.shared.flushes().forget_ring();
         }
         self.peers.publish_flush_sync(&topology);
         self.publish_topology(now, &topology);

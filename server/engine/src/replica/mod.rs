@@ -49,6 +49,7 @@ pub(crate) use self::read::{
     ON_DISK, READ_REPLY_BYTES, ReadOptions, answer_read, or_from_disk, prefetch, read_key, write_read_reply,
 };
 use crate::state::feed::Record;
+use crate::state::flush::lease_from;
 use crate::state::{Shared, Topology};
 
 /// Checks that this node is a replica of the partition, also in the sender's ring config.
@@ -80,8 +81,8 @@ fn take_values(shared: &Shared, now: UnixMillis, values: &[HandedValue]) -> Cont
     if is_full { ControlReply::Refused(Refusal::Busy) } else { ControlReply::Done }
 }
 
-/// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
-/// (`report`), and pings, ring messages and recovery (the control thread). Also `None` for handed values if this node
+/// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), holds and
+/// statistics (the worker), and pings, ring messages and recovery (the control thread). Also `None` for handed values if this node
 /// has no witness record to fill.
 pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
@@ -123,19 +124,12 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
             has_witnesses.then(|| Reply::Control(take_values(shared, now, &values)))
         }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
-        Request::Prefixes(request) => {
-            // The probe of a prefix flush has an empty table.
-            if request.table.is_empty() {
-                shared.flush_sync.note_probe(now);
-            }
-            Some(Reply::Prefixes(shared.flushes().answer_prefix_request(&request)))
-        }
+        Request::Prefixes(request) => Some(Reply::Prefixes(shared.flushes().answer_prefix_request(&request))),
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             Some(promise_all(shared, topology, epoch, &proposals))
         }
         Request::Control(ControlRequest::FlushProbe) => {
-            shared.flush_sync.note_probe(now);
             Some(Reply::Control(ControlReply::FlushStamp(shared.clock.latest())))
         }
         Request::Control(ControlRequest::FlushCommit(flush)) => {
@@ -143,6 +137,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Write(_)
+        | Request::Flush(_)
         | Request::Refetch(_)
         | Request::Recovery(_)
         | Request::Refound(_)
@@ -188,7 +183,20 @@ pub(crate) fn accept_replicate(
         Some(resend) => apply_resent(shared, now, replicate, entry, resend),
     };
     log_in_feed(shared, now, replicate);
+
+    if applied == ApplyOutcome::Superseded && has_missed_flush(shared, now, replicate, entry.version.stamp) {
+        return Acknowledgement::Refused(Refusal::Busy);
+    }
     acknowledge(shared, topology, applied, held)
+}
+
+/// Whether a leader's entry is covered by a flush that may be acknowledged already. The leader's stamp lease has run out
+/// by then, unless its clock has stood still. Its answer would show a flushed item, or promise one that nobody finds.
+#[cold]
+fn has_missed_flush(shared: &Shared, now: UnixMillis, replicate: &ReplicateRef<'_>, stamp: Stamp) -> bool {
+    let is_for_client = replicate.fence.is_some() && !matches!(replicate.resend, Some(Resend::Replay(_)));
+    let floor = shared.store.unpaced_floor(now, replicate.key);
+    is_for_client && stamp <= floor && lease_from(floor.unix_ms()).unix_ms() < now.0
 }
 
 /// Like [`accept_replicate`], for a partial entry. Refuses with `Busy` if this replica needs the complete one.

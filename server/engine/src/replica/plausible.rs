@@ -5,11 +5,11 @@
 //!
 //! A node that does not know the time yet has no ring, and rejects only the times that would exhaust its clock.
 
-use memring_messages::{AntiEntropyQuery, AttemptStamp, ReplicateRef, Reply, Request};
+use memring_messages::{AntiEntropyQuery, AttemptStamp, FlushRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, PromiseReply, ReadMode, ReadResult, Refusal, WriteReply,
+    Acknowledgement, ControlReply, ControlRequest, PrefixReply, PromiseReply, ReadMode, ReadResult, Refusal, WriteReply,
 };
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
@@ -55,6 +55,10 @@ impl Horizon {
     #[cold]
     fn prefixes(self, table: &PrefixTable) -> bool {
         self.stamp(table.latest())
+    }
+
+    fn flushes(self, reply: &PrefixReply) -> bool {
+        self.prefixes(&reply.table) && self.flush(reply.flush) && self.stamp(reply.latest)
     }
 
     fn promise(self, promise: &PromiseReply) -> bool {
@@ -122,6 +126,8 @@ fn is_request_within(horizon: Horizon, request: &Request) -> bool {
             };
             horizon.stamp(request.latest) && is_plausible
         }
+        Request::Flush(FlushRequest::Lease { latest, .. }) => horizon.stamp(*latest),
+        Request::Flush(FlushRequest::Hold { .. } | FlushRequest::Release(_)) => true,
         Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) => true,
         Request::Refound(_) | Request::Timeouts => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
@@ -186,8 +192,9 @@ fn is_reply_within(horizon: Horizon, reply: &Reply) -> bool {
         Reply::Control(ControlReply::Promises(promises)) => promises.iter().all(|promise| horizon.promise(promise)),
         Reply::Control(ControlReply::FlushStamp(stamp)) | Reply::Outdated(stamp) => horizon.stamp(*stamp),
         Reply::Control(ControlReply::Pong(status)) => horizon.flush(status.flush),
-        Reply::Prefixes(reply) => {
-            horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)
+        Reply::Prefixes(reply) => horizon.flushes(reply),
+        Reply::Flush(report) => {
+            horizon.flushes(&report.flushes) && report.leases.iter().all(|(_, lease)| horizon.stamp(*lease))
         }
         Reply::AntiEntropy(reply) => horizon.stamp(reply.latest),
         Reply::Write(WriteReply::Ordered(version)) | Reply::Ordered(version, _) => horizon.version(*version),
@@ -204,6 +211,7 @@ fn is_reply_within(horizon: Horizon, reply: &Reply) -> bool {
         | Reply::LastRun(_)
         | Reply::Links(_)
         | Reply::PreVote(_)
+        | Reply::Released(_)
         | Reply::Timeouts(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,

@@ -39,8 +39,8 @@ pub(crate) use self::copies::REPAIR_QUEUE_BYTES_MAX;
 use self::copies::{LineageLog, PartitionDemand, PartitionRoles, RepairState};
 pub use self::crawler::CrawlerState;
 pub use self::feed::Feed;
-use self::flush::FlushSync;
 pub use self::flush::Flushes;
+use self::flush::{FlushHolds, FlushSync};
 pub use self::members::{
     Admission, ClusterState, CopyProgress, DrainState, DrainView, Layout, Lifecycle, LinkPermit, PeerAddresses,
     Topology, TopologyPeer,
@@ -89,6 +89,7 @@ pub struct Shared {
     pub(crate) roles: PartitionRoles,
     pub(crate) lineage: LineageLog,
     pub(crate) flush_sync: FlushSync,
+    flush_holds: FlushHolds,
     pub(crate) demand: PartitionDemand,
     pub(crate) topologies: Topologies,
     pub(crate) heartbeat: Heartbeat,
@@ -122,6 +123,7 @@ impl Shared {
             roles: PartitionRoles::new(),
             lineage: LineageLog::new(settings.store.memory_limit_bytes),
             flush_sync: FlushSync::new(),
+            flush_holds: FlushHolds::default(),
             feed: Feed::new(settings.store.memory_limit_bytes),
             demand: PartitionDemand::new(),
             sampler: Sampler::default(),

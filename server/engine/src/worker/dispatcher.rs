@@ -13,7 +13,7 @@ use memring_protocol::message::{Acknowledgement, ControlReply, Mutation, Refusal
 use memring_protocol::version::Slot;
 use memring_store::disk::{DiskRead, LoadOutcome};
 
-use super::command::{Commands, FlushRound, Requester};
+use super::command::{Commands, Requester};
 use super::read::{EndedMetaRead, READ_TIMEOUT};
 use super::replica_requests;
 use super::runtime::calls::PeerCall;
@@ -225,9 +225,10 @@ impl Dispatcher {
             (Purpose::Prepare(partition, ballot), reply) => {
                 writes.leader.on_promise(ctx, partition, ballot, from, reply);
             }
-            (Purpose::FlushSync(sent), reply) => writes.leader.on_flush_state(ctx, from, sent, reply),
-            (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, FlushRound::Probe, reply),
-            (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, FlushRound::Commit, reply),
+            (Purpose::FlushSync(lease), reply) => writes.leader.on_flush_state(ctx, from, lease, reply),
+            (Purpose::FlushProbe(op), reply) => commands.on_probe_reply(ctx, op, from, reply),
+            (Purpose::FlushCommit(op), reply) => commands.on_commit_reply(ctx, op, from, reply),
+            (Purpose::FlushRelease(op), reply) => commands.on_release_reply(ctx, op, from, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
             (Purpose::List(op), reply) => commands.lists.on_list_version(ctx, op, from, reply),
             (Purpose::Explain(op), reply) => commands.explains.on_reply(ctx, op, from, reply),
@@ -251,6 +252,7 @@ impl Dispatcher {
             // These messages and their answers are short.
             Purpose::Compare(..) | Purpose::Fetch(_) | Purpose::PreVote(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
+            Purpose::FlushRelease(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) | Purpose::Lineage(_) => {}
         }
     }

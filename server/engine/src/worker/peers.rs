@@ -44,6 +44,10 @@ impl Worker {
         self.run_step(now, effects, |dispatcher, ctx| match request {
             Request::Write(write) => dispatcher.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::PreVote(vote) => answer_pre_vote(ctx, link, id, vote),
+            Request::Flush(request) => {
+                let reply = ctx.shared.flushes().answer(ctx.now, &request);
+                ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
+            }
             Request::Control(ControlRequest::Stats) => {
                 let reply = Reply::Stats(stats::for_peer(ctx.shared, ctx.cluster_time()));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));

@@ -58,6 +58,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Control(request) => with_id(OldRequest::Control(request)),
                 Request::Lineage(_)
                 | Request::LastRun(_)
+                | Request::Flush(_)
                 | Request::Links(..)
                 | Request::PreVote(_)
                 | Request::Refound(_)
@@ -88,6 +89,8 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 | Reply::Timeouts(_)
                 | Reply::Lineage(_)
                 | Reply::LastRun(_)
+                | Reply::Flush(_)
+                | Reply::Released(_)
                 | Reply::Links(_)
                 | Reply::PreVote(_) => {
                     unreachable!("it has a custom frame")

@@ -31,6 +31,9 @@ const TIMEOUTS_REQUEST: u8 = 0x38;
 const TIMEOUTS_REPLY: u8 = 0xb8;
 /// It has the body and the reply of a batch.
 const VALUELESS_BATCH_REQUEST: u8 = 0x39;
+const FLUSH_REQUEST: u8 = 0x3a;
+const FLUSH_REPLY: u8 = 0xba;
+const RELEASED_REPLY: u8 = 0xbb;
 
 /// Appends the message's frame. Returns `None` for a message that has a published form.
 #[inline(always)]
@@ -58,6 +61,9 @@ pub(super) fn encode(message: &Message, out: &mut BytesMut) -> Option<Result<(),
         Message::Reply(id, Reply::Outdated(stamp)) => Some(encode_custom(OUTDATED_REPLY, *id, stamp, out)),
         Message::Request(id, Request::Timeouts) => Some(encode_custom(TIMEOUTS_REQUEST, *id, &(), out)),
         Message::Reply(id, Reply::Timeouts(timeouts)) => Some(encode_custom(TIMEOUTS_REPLY, *id, timeouts, out)),
+        Message::Request(id, Request::Flush(request)) => Some(encode_custom(FLUSH_REQUEST, *id, request, out)),
+        Message::Reply(id, Reply::Flush(report)) => Some(encode_custom(FLUSH_REPLY, *id, report, out)),
+        Message::Reply(id, Reply::Released(has_lasted)) => Some(encode_custom(RELEASED_REPLY, *id, has_lasted, out)),
         _ => None,
     }
 }
@@ -92,6 +98,9 @@ pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> 
             decode_all(body).map(|()| Message::Request(id, Request::Timeouts)).map_err(FrameError::from)
         }
         TIMEOUTS_REPLY => Ok(Message::Reply(id, Reply::Timeouts(decode_all(body)?))),
+        FLUSH_REQUEST => Ok(Message::Request(id, Request::Flush(decode_all(body)?))),
+        FLUSH_REPLY => Ok(Message::Reply(id, Reply::Flush(decode_all(body)?))),
+        RELEASED_REPLY => Ok(Message::Reply(id, Reply::Released(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

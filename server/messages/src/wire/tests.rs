@@ -1,14 +1,17 @@
 //! Extended, fragmented and custom frames at their limits. `tests/pinned/` has the bytes of each message.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::flush::FlushState;
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::message::{ItemResult, Mutation, MutationOutcome, ReadMode};
+use memring_protocol::message::{ItemResult, Mutation, MutationOutcome, PrefixReply, ReadMode};
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::*;
+use crate::flush::{FlushReport, FlushRequest};
 use crate::{
     BATCH_MUTATIONS_MAX, Lineage, LineageQuery, LineageRecord, Mutations, Parent, ReadRequest, Reply, Retry, TermRange,
     WriteId, WriteRequest, WriteSource,
@@ -168,6 +171,31 @@ fn custom_frames_keep_their_bytes_and_wait_until_they_are_complete() {
         }
         assert_eq!(decode(&mut frame), Ok(Some(message)));
         assert!(frame.is_empty());
+    }
+}
+
+#[test]
+fn the_messages_of_a_flush_keep_their_bytes() {
+    let (member, digest) = (Slot::new(2).unwrap(), 7);
+    let flushes = PrefixReply {
+        table: PrefixTable::default(),
+        flush: FlushState::default(),
+        latest: Stamp(8),
+        support: Vec::new(),
+    };
+    let report = Box::new(FlushReport { flushes, leases: vec![(member, Stamp(9))] });
+    let request = |request| Message::Request(ID, Request::Flush(request));
+
+    for (message, kind, body) in [
+        (request(FlushRequest::Hold { id: Stamp(5), prefix: "a".into(), digest }), 0x3a, &[0, 5, 1, b'a', 7][..]),
+        (request(FlushRequest::Release(Stamp(5))), 0x3a, &[1, 5]),
+        (request(FlushRequest::Lease { member, latest: Stamp(8), digest }), 0x3a, &[2, 2, 8, 7]),
+        (Message::Reply(ID, Reply::Flush(report)), 0xba, &[0, 0, 0, 0, 0, 0, 8, 0, 1, 2, 9]),
+        (Message::Reply(ID, Reply::Released(true)), 0xbb, &[1]),
+    ] {
+        let mut frame = frame_of(&message);
+        assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
     }
 }
 

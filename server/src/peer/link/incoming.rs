@@ -143,6 +143,7 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
             id,
             Request::Control(_)
             | Request::Fetch(_)
+            | Request::Flush(_)
             | Request::FlushState(_)
             | Request::Links(..)
             | Request::AntiEntropy(_),

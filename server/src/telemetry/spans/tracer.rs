@@ -284,7 +284,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Values(_) | Request::LogFlush(_) => "values",
         Request::Explain(_) => "explain",
         Request::AntiEntropy(_) => "survey",
-        Request::Control(_) | Request::Prefixes(_) => "control",
+        Request::Control(_) | Request::Prefixes(_) | Request::Flush(_) => "control",
     }
 }
 
@@ -294,6 +294,7 @@ fn name_of_reply(reply: &Reply) -> &'static str {
         Reply::Read(_) => "read",
         Reply::Compare(_) | Reply::Differences(_) => "compare",
         Reply::Write(_) | Reply::Ordered(..) | Reply::Outdated(_) | Reply::Batch(_) => "write",
+        Reply::Flush(_) | Reply::Released(_) => "control",
         Reply::Links(_) => "links",
         Reply::Timeouts(_) => "timeouts",
         Reply::PreVote(_) => "pre-vote",

@@ -102,6 +102,12 @@ impl FlushRegister {
         by_prefix.max(everywhere).max(by_pace)
     }
 
+    /// Returns the stamp of the last paced flush, whether or not it has finished.
+    #[cold]
+    pub(crate) fn paced_stamp(&self) -> Stamp {
+        self.state().paced.map_or(Stamp::ZERO, |paced| paced.stamp)
+    }
+
     pub(crate) fn prefixes(&self) -> Arc<Prefixes> {
         self.prefixes.load_full()
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::Stamp;
 
@@ -49,6 +49,24 @@ impl Store {
     /// Merges a new prefix flush. False if the table is full.
     pub fn add_prefix(&self, flush: &PrefixTable) -> bool {
         self.flush.add_prefix(flush)
+    }
+
+    /// The stamp up to which this key is flushed. A paced flush does not count, because its stamp is that of its start.
+    pub fn unpaced_floor(&self, now: UnixMillis, key: KeyRef<'_>) -> Stamp {
+        let floor = self.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
+        if floor == self.flush.paced_stamp() { Stamp::ZERO } else { floor }
+    }
+
+    /// The stamp of the latest flush that covers this key and stamp, or that will when it reaches the key's partition.
+    #[inline]
+    pub fn covering_flush(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> Option<Stamp> {
+        let floors = self.flush.floors(now);
+        if stamp > floors.highest {
+            return None;
+        }
+
+        let latest = floors.register.floor_of(key.partition(), key.as_bytes()).max(self.flush.paced_stamp());
+        (stamp <= latest).then_some(latest)
     }
 
     /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.

@@ -1,7 +1,6 @@
 //! Checks a history of writes, reads and prefix flushes: no flushed value reappears, and no other write is lost.
 //!
-//! A value must not follow a miss either, except as docs/consistency.md states under "A flush is not atomic": while a
-//! flush spreads, a read can miss an item that a later read still finds, and an append can make the item survive.
+//! A value must not follow a miss either, except as docs/consistency.md states under "A flush that fails can be partial".
 //!
 //! Each write stores its own index in the history, and an append adds its index to the value.
 
@@ -34,7 +33,7 @@ pub struct FlushOp {
     pub succeeded: Option<u64>,
     /// A flush covers no write that begins after this time, whatever its outcome.
     pub covers_until: u64,
-    /// A flush has reached every node by this time, if it has reached any.
+    /// A flush that has failed has reached every node by this time, if it has reached any.
     pub spreads_until: u64,
 }
 
@@ -68,10 +67,13 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
         if let Some(foreign) = steps.iter().find(|write| write.key != read.key) {
             checked.violations.push(Violation(format!("{read:?} saw the value of another key: {foreign:?}")));
         }
-        for pair in steps.windows(2) {
-            if let Some(flush) = flushes().find(|flush| pair[0].precedes(flush) && flush.precedes(pair[1])) {
-                checked.violations.push(Violation(format!("{:?} saw {:?} after {flush:?}", pair[1], pair[0])));
-            }
+        // All steps lie on one side of an acknowledged flush, even if an append between them has overlapped it.
+        let is_within = |flush: &FlushOp| {
+            let mut from_earlier = steps.iter().skip_while(|step| !step.precedes(flush));
+            from_earlier.any(|step| flush.precedes(step))
+        };
+        if let Some(flush) = flushes().find(|flush| is_within(flush)) {
+            checked.violations.push(Violation(format!("{read:?} saw a value that has survived {flush:?}")));
         }
         checked.violations.extend(check_appends(history, read, parts));
         if memory == Memory::Free {
@@ -90,7 +92,7 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
     checked
 }
 
-/// Checks that no read has missed the value between its set and this read, unless one of the key's `flushes` was
+/// Checks that no read has missed the value between its set and this read, unless a flush of the key has failed and was
 /// spreading all the time from that miss to this read, or the value has survived that flush by an append.
 fn check_earlier_misses<'a>(
     history: &[FlushOp],
@@ -102,7 +104,8 @@ fn check_earlier_misses<'a>(
     let is_miss = |other: &&FlushOp| matches!(&other.action, FlushAction::Read(parts) if parts.is_empty());
     let is_between = |miss: &&FlushOp| set.precedes(miss) && miss.precedes(read) && miss.key == read.key;
     let is_excused = |miss: &FlushOp| {
-        let may_cover = |flush: &&FlushOp| set.began <= flush.covers_until && !miss.precedes(flush);
+        let may_cover =
+            |flush: &&FlushOp| flush.succeeded.is_none() && set.began <= flush.covers_until && !miss.precedes(flush);
         let mut covering = flushes.clone().filter(may_cover);
 
         covering.any(|flush| {
@@ -172,7 +175,26 @@ mod tests {
     }
 
     #[test]
-    fn a_value_may_follow_a_miss_only_while_a_flush_spreads() {
+    fn an_append_during_an_acknowledged_flush_does_not_keep_its_item() {
+        let operation = |(action, began, end)| FlushOp {
+            action,
+            key: "a".to_owned(),
+            began,
+            succeeded: Some(end),
+            covers_until: end,
+            spreads_until: end,
+        };
+        let history = [
+            (FlushAction::Set, 0, 1),
+            (FlushAction::Flush, 10, 20),
+            (FlushAction::Append, 12, 14),
+            (FlushAction::Read(vec![0, 2]), 30, 31),
+        ];
+        assert_eq!(check_flushes(&history.map(operation), Memory::Free).violations.len(), 1);
+    }
+
+    #[test]
+    fn a_value_may_follow_a_miss_only_while_a_failed_flush_spreads() {
         let violations = |spreads_until| {
             let actions = [FlushAction::Set, FlushAction::Flush, FlushAction::Read(vec![]), FlushAction::Read(vec![0])];
             let operation = |(began, action): (u64, FlushAction)| {
@@ -185,15 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn a_value_may_survive_a_flush_only_by_an_append_that_was_pending_while_it_spread() {
-        let operation = |action, began, succeeded: Option<u64>| {
-            let end = succeeded.unwrap_or(u64::MAX);
-            FlushOp { action, key: "a".to_owned(), began, succeeded, covers_until: end, spreads_until: end }
+    fn a_value_may_survive_only_a_failed_flush_and_only_by_an_append_that_was_pending_while_it_spread() {
+        let operation = |action, began, succeeded: Option<u64>| FlushOp {
+            action,
+            key: "a".to_owned(),
+            began,
+            succeeded,
+            covers_until: 20,
+            spreads_until: 20,
         };
-        let is_accepted = |began, succeeded| {
+        let is_accepted = |flushed, began, succeeded| {
             let history = [
                 operation(FlushAction::Set, 0, Some(1)),
-                operation(FlushAction::Flush, 10, Some(20)),
+                operation(FlushAction::Flush, 10, flushed),
                 operation(FlushAction::Append, began, succeeded),
                 operation(FlushAction::Read(vec![]), 30, Some(31)),
                 operation(FlushAction::Read(vec![0, 2]), 40, Some(41)),
@@ -201,9 +227,10 @@ mod tests {
             check_flushes(&history, Memory::Free).violations.is_empty()
         };
 
-        assert!(is_accepted(15, None), "in doubt since the flush was spreading");
-        assert!(!is_accepted(15, Some(16)), "acknowledged before the miss");
-        assert!(!is_accepted(21, None), "sent after the flush was acknowledged");
+        assert!(is_accepted(None, 15, None), "in doubt since the flush was spreading");
+        assert!(!is_accepted(None, 15, Some(16)), "acknowledged before the miss");
+        assert!(!is_accepted(None, 21, None), "sent after the flush had spread");
+        assert!(!is_accepted(Some(20), 15, None), "the flush was acknowledged");
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod deadlines;
 mod interception;
 mod retransmission;
 mod terms;
+mod virtual_machine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

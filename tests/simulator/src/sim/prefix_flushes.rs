@@ -251,7 +251,7 @@ impl FlushClients {
             match answer.response {
                 Response::Ok | Response::Stored => {
                     operation.succeeded = Some(now - 1);
-                    (operation.covers_until, operation.spreads_until) = (now - 1, now - 1);
+                    operation.covers_until = now - 1;
                 }
                 Response::Values { values, .. } => {
                     let text: String = values.iter().map(|(_, item)| String::from_utf8_lossy(&item.value)).collect();

@@ -32,6 +32,7 @@ use self::lease::LeaseRecord;
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
 use crate::effect::Effect;
+use crate::state::flush::lease_from;
 use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
 use crate::state::{Shared, Topology};
 
@@ -141,6 +142,23 @@ impl PeerMonitor {
             prefix_digest: Some(self.shared.store.prefixes().digest()),
             last_answer: None,
             flush: self.shared.store.flush(),
+        }
+    }
+
+    /// Returns the answer to a ping. For a member with the same prefix flushes, it is also a stamp lease. So the digest is
+    /// made to differ while a hold forbids that lease.
+    pub(super) fn pong(&self, now: Now, ping: &NodeStatus, time: &TimeSync) -> NodeStatus {
+        let topology = self.shared.topology();
+        let member = topology.layout().and_then(|layout| layout.config.member_named(&ping.name));
+        let lease = lease_from(now.cluster.0);
+        let is_denied =
+            member.is_some_and(|member| self.shared.flushes().grant_lease(now.mono, member.slot, lease) < lease);
+
+        // The flushes are read last, so that they include those whose holds have ended.
+        let status = self.status(now, time);
+        NodeStatus {
+            prefix_digest: status.prefix_digest.map(|digest| if is_denied { !digest } else { digest }),
+            ..status
         }
     }
 
@@ -414,8 +432,7 @@ impl PeerMonitor {
         }
     }
 
-    /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged
-    /// flush before it orders a write, and while this holds it need not check each partition's replicas.
+    /// Publishes the shortest stamp lease of any member. Up to that stamp, a leader need not check each partition's replicas.
     pub(super) fn publish_flush_sync(&self, topology: &Topology) {
         let members = ring_members(topology);
         let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());

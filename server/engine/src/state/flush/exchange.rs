@@ -20,14 +20,12 @@ impl Flushes<'_> {
     /// Merges another node's flush state. Later stamps of this node are above its flushes.
     pub(crate) fn merge(&self, flush: FlushState) {
         self.shared.clock.observe(flush.latest());
-        self.shared.flush_sync.note_flush(flush.latest());
         self.shared.store.merge_flush(flush);
     }
 
     /// Merges prefix flushes. Later stamps of this node are above them.
     pub(crate) fn merge_prefixes(&self, table: &PrefixTable) {
         self.shared.clock.observe(table.latest());
-        self.shared.flush_sync.note_flush(table.latest());
         self.shared.store.merge_prefixes(table);
     }
 
@@ -38,9 +36,13 @@ impl Flushes<'_> {
 
     pub(crate) fn answer_prefix_request(&self, request: &PrefixRequest) -> Box<PrefixReply> {
         self.merge_prefixes(&request.table);
+        Box::new(self.report(request.digest))
+    }
 
+    /// Returns this node's flushes and clock, for a peer whose prefix flushes have this digest.
+    pub(super) fn report(&self, digest: u64) -> PrefixReply {
         let own = self.shared.store.prefixes();
-        let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
+        let table = if own.digest() == digest { PrefixTable::default() } else { (**own.table()).clone() };
         let topology = self.shared.topology();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         let support = members.iter().map(|member| (member.slot, true)).collect();
@@ -48,7 +50,7 @@ impl Flushes<'_> {
         // The flush state is read after the table, so that it covers what the table has dropped for it.
         let flush = self.shared.store.flush();
         let latest = self.shared.clock.latest();
-        Box::new(PrefixReply { table, flush, latest, support })
+        PrefixReply { table, flush, latest, support }
     }
 
     pub(crate) fn merge_prefix_reply(&self, reply: &PrefixReply) {

@@ -1,108 +1,92 @@
-//! Keeps a leader that has missed a flush from writing on top of flushed data, such as by an `append` to an old value.
+//! The stamp leases that this node has received, which keep it from writing across a flush that it has missed.
 //!
-//! A member's *flush state* (the flushes that it knows) is *fresh* here for [`FLUSH_SYNC_TTL`] after this node queried
-//! for it. A replica orders writes only while it has a fresh state from a majority of the partition's replicas, itself
-//! included. A flush is acknowledged once a majority of every partition's replicas has it, and the others have been
-//! silent for longer than that time. The two majorities overlap, so a leader has either learned of the flush or
-//! stopped. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the leader.
+//! A member that reports its flushes also grants a *stamp lease*: any flush that it takes part in later, and that misses
+//! this node, gets a stamp above the lease. A leader gives a write only a stamp that a majority of the partition's
+//! replicas has leased to it. So it either knows a flush, or the flush covers its write. A lease bounds stamps and not
+//! time, so it also binds a node whose clock has stood still.
 //!
-//! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself.
-//!
-//! A deposed leader may also get an attempt late, after its retry has been acknowledged and flushed. Its entry would have
-//! a stamp above the flush, and the flush has removed the version that outranks it. So a leader has its term confirmed
-//! before it applies a write that began before the last flush.
+//! Pongs renew the leases of replicas in use. After an idle period, the first write requests them itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use memring_cluster::now::Mono;
-use memring_messages::WriteId;
-use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use crate::state::Topology;
 
-/// How long a member's flush state stays fresh, from when it was queried. A member in use is pinged twice as often.
-pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
+/// How far a stamp lease reaches beyond the clock of the member that grants it. A member in use is pinged twice as often.
+pub(crate) const STAMP_LEASE: Duration = Duration::from_secs(1);
 
-/// Until when each member's flush state is fresh, on this process's monotonic clock.
+/// Returns the end of a stamp lease that is granted at this time.
+pub(crate) fn lease_from(unix_ms: u64) -> Stamp {
+    Stamp::end_of(unix_ms.saturating_add(STAMP_LEASE.as_millis() as u64))
+}
+
+/// The highest [`Stamp`] that each member has leased to this node.
 #[derive(Debug)]
 pub(crate) struct FlushSync {
     /// The minimum over all members, so that most writes check one number.
     all: AtomicU64,
     /// By slot.
     each: Box<[AtomicU64]>,
-    /// The [`Stamp`] of the last flush that this node knows to have begun.
-    last_flush: AtomicU64,
+    /// Counts the events that may let a waiting write continue.
+    changes: AtomicU64,
 }
 
 impl FlushSync {
     pub(in crate::state) fn new() -> Self {
         let each = (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect();
-        Self { all: AtomicU64::new(0), each, last_flush: AtomicU64::new(0) }
+        Self { all: AtomicU64::new(0), each, changes: AtomicU64::new(0) }
     }
 
-    /// Records a flush with this stamp.
-    pub(crate) fn note_flush(&self, stamp: Stamp) {
-        self.last_flush.fetch_max(stamp.0, Ordering::Relaxed);
+    /// Records a member's lease. The flushes that came with it must be merged first.
+    pub(crate) fn note(&self, slot: Slot, lease: Stamp) {
+        self.each[slot.index()].fetch_max(lease.0, Ordering::Release);
+        self.note_change();
     }
 
-    /// Records that a flush has begun, and will get its stamp in a moment.
-    pub(crate) fn note_probe(&self, now: UnixMillis) {
-        self.note_flush(Stamp::end_of(now.0));
+    pub(super) fn note_change(&self) {
+        self.changes.fetch_add(1, Ordering::Release);
     }
 
-    /// Follows a clock that was set back to `stamp`. Otherwise each write would seem to have begun before the last flush.
-    pub(crate) fn rewind_to(&self, stamp: Stamp) {
-        self.last_flush.fetch_min(stamp.0, Ordering::Relaxed);
+    /// A number that changes with each new lease, and at the end of each hold.
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
     }
 
-    /// Whether a flush may have begun since this write did.
-    #[inline]
-    pub(crate) fn has_flush_since(&self, write: WriteId) -> bool {
-        write.0.0 <= self.last_flush.load(Ordering::Relaxed) && write != WriteId::NONE
-    }
-
-    /// Records that a member has sent its flush state, in reply to a query sent at `sent`.
-    pub(crate) fn note(&self, slot: Slot, sent: Mono) {
-        self.each[slot.index()].fetch_max(sent.after(FLUSH_SYNC_TTL).0, Ordering::Relaxed);
-    }
-
-    /// Forgets all members: in another ring the slots belong to others.
-    pub(crate) fn forget(&self) {
+    pub(super) fn forget(&self) {
         self.all.store(0, Ordering::Relaxed);
-        for until in &self.each {
-            until.store(0, Ordering::Relaxed);
+        for lease in &self.each {
+            lease.store(0, Ordering::Relaxed);
         }
     }
 
-    /// Updates the time for all members. `others` are the members without this node.
+    /// Updates the lease of all members. `others` are the members without this node.
     pub(crate) fn update_all(&self, others: impl Iterator<Item = Slot>) {
-        let until = others.map(|slot| self.each[slot.index()].load(Ordering::Relaxed)).min();
-        self.all.store(until.unwrap_or(u64::MAX), Ordering::Relaxed);
+        let lowest = others.map(|slot| self.each[slot.index()].load(Ordering::Acquire)).min();
+        self.all.store(lowest.unwrap_or(u64::MAX), Ordering::Release);
     }
 
-    pub(crate) fn is_fresh(&self, now: Mono, slot: Slot) -> bool {
-        now.0 <= self.each[slot.index()].load(Ordering::Relaxed)
+    pub(crate) fn is_leased_by(&self, slot: Slot, stamp: Stamp) -> bool {
+        stamp.0 <= self.each[slot.index()].load(Ordering::Acquire)
     }
 
-    /// Whether this node has a fresh flush state from a majority of the partition's replicas. It must be a replica
-    /// itself.
+    /// Whether a majority of the partition's replicas has leased this stamp. This node must be one of them.
     #[inline]
-    pub(crate) fn is_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
-        now.0 <= self.all.load(Ordering::Relaxed) || self.is_majority_synced(now, topology, partition)
+    pub(crate) fn is_leased(&self, topology: &Topology, partition: Partition, stamp: Stamp) -> bool {
+        stamp.0 <= self.all.load(Ordering::Acquire) || self.is_leased_by_majority(topology, partition, stamp)
     }
 
     #[cold]
-    fn is_majority_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+    fn is_leased_by_majority(&self, topology: &Topology, partition: Partition, stamp: Stamp) -> bool {
         let Some(layout) = topology.layout() else { return false };
         let me = topology.me();
 
         let replicas = layout.replicas(partition);
-        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.is_fresh(now, **replica));
-        fresh.count() >= majority(replicas.len())
+        let granters = replicas.iter().filter(|replica| Some(**replica) == me || self.is_leased_by(**replica, stamp));
+        granters.count() >= majority(replicas.len())
     }
 }
 
@@ -111,35 +95,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_are_in_touch_for_as_long_as_each_of_them_is() {
-        let (touch, slots) = (FlushSync::new(), [1, 2].map(|number| Slot::new(number).expect("a slot")));
-        let all = |touch: &FlushSync| touch.all.load(Ordering::Relaxed);
-        touch.note(slots[0], Mono(5_000_000));
-        touch.update_all(slots.into_iter());
-        assert_eq!(all(&touch), 0);
-        touch.note(slots[1], Mono(4_000_000));
-        touch.update_all(slots.into_iter());
-        assert_eq!(all(&touch), 5_000_000);
+    fn the_lease_of_all_members_is_the_shortest_one() {
+        let (sync, slots) = (FlushSync::new(), [1, 2].map(|number| Slot::new(number).expect("a slot")));
+        let all = |sync: &FlushSync| sync.all.load(Ordering::Relaxed);
+        sync.note(slots[0], Stamp(6));
+        sync.update_all(slots.into_iter());
+        assert_eq!(all(&sync), 0);
+        sync.note(slots[1], Stamp(5));
+        sync.update_all(slots.into_iter());
+        assert_eq!(all(&sync), 5);
+
         // An answer that was overtaken is no news.
-        touch.note(slots[0], Mono(1_000_000));
-        assert!(touch.is_fresh(Mono(6_000_000), slots[0]) && !touch.is_fresh(Mono(6_000_001), slots[0]));
-        assert!(touch.is_fresh(Mono(5_000_000), slots[1]) && !touch.is_fresh(Mono(5_000_001), slots[1]));
-        touch.update_all(std::iter::empty());
-        assert_eq!(all(&touch), u64::MAX, "nobody else");
-        touch.forget();
-        assert!(all(&touch) == 0 && !touch.is_fresh(Mono(1), slots[0]));
-    }
+        sync.note(slots[0], Stamp(1));
+        assert!(sync.is_leased_by(slots[0], Stamp(6)) && !sync.is_leased_by(slots[0], Stamp(7)));
 
-    #[test]
-    fn a_flush_of_a_ring_whose_time_was_ahead_delays_no_write_of_the_next_ring() {
-        let sync = FlushSync::new();
-        let now_ms = 1_800_000_000_000;
-        let write = WriteId(Stamp::end_of(now_ms));
-
-        sync.note_probe(UnixMillis(now_ms + 3_600_000));
-        assert!(sync.has_flush_since(write));
-
-        sync.rewind_to(Stamp::end_of(now_ms - 1));
-        assert!(!sync.has_flush_since(write));
+        sync.update_all(std::iter::empty());
+        assert_eq!(all(&sync), u64::MAX, "nobody else");
+        sync.forget();
+        assert!(all(&sync) == 0 && !sync.is_leased_by(slots[0], Stamp(1)));
     }
 }

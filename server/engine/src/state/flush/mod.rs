@@ -5,11 +5,15 @@
 //! | file | contains |
 //! |---|---|
 //! | `exchange` | reads and merges flushes, of all keys and of prefixes |
-//! | `flush_sync` | whether this node has heard from enough replicas to have missed no flush |
+//! | `flush_sync` | the stamps that this node may give to writes without missing a flush |
+//! | `holds` | the writes that wait for a flush, and the stamps that this node has leased to others |
 
 mod exchange;
 mod flush_sync;
+mod holds;
 
 pub use self::exchange::Flushes;
-pub(crate) use self::flush_sync::FLUSH_SYNC_TTL;
 pub(super) use self::flush_sync::FlushSync;
+pub(crate) use self::flush_sync::{STAMP_LEASE, lease_from};
+pub(super) use self::holds::FlushHolds;
+pub(crate) use self::holds::HOLD_TIMEOUT;

@@ -1,42 +1,46 @@
-//! Flushes all keys, or those with a prefix, on the whole cluster, in two rounds.
+//! Flushes all keys, or those with a prefix, on the whole cluster: see "Flushes" in docs/internals/design.md.
 //!
-//! A flush removes the items with a [`Stamp`] up to its own. The *probe* round finds the highest stamp on a majority of
-//! the ring's members. The *commit* round sends everyone the flush, with a stamp above that. OK means that every member
-//! that is up has the flush or has been silent for over a second, and that a majority of the replicas of every
-//! partition has it. A member that is down learns of it when it returns.
+//! A flush removes the items with a [`Stamp`] up to its own. The *probe* round makes the members hold their writes, and
+//! collects their clocks and flushes. The *commit* round sends everyone the flush, with a stamp above those clocks and above
+//! the stamp leases of the missing members. The holds are released once a majority of every partition's replicas has it.
 //!
-//! The probe of a prefix flush also collects the members' pending prefix flushes.
+//! OK means that no write has crossed the flush, and that every member has it or has been silent for over a second. A
+//! member that is down learns of it when it returns.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_cluster::now::Mono;
 use memring_cluster::quorum::Slots;
 use memring_messages::{Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::Position;
 use memring_protocol::flush::{FlushState, PacedFlush};
-use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{ControlReply, ControlRequest, FlushNotice};
 use memring_protocol::prefix_flush::{PREFIXES_MAX, PrefixTable};
 use memring_protocol::text::Response;
-use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp};
 
 use super::Commands;
+use super::flush_holders::{Holders, is_on_each_majority};
 use super::members::reachable_others;
 use crate::effect::{Effect, Ticket};
-use crate::state::flush::FLUSH_SYNC_TTL;
-use crate::state::{Layout, Shared};
+use crate::state::Shared;
+use crate::state::flush::{HOLD_TIMEOUT, STAMP_LEASE};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// How long the probe round waits for silent members if it lacks a majority.
+/// How long the probe round waits for silent members.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long the commit round waits after the last answer. A replica may order writes only for `FLUSH_SYNC_TTL` after it
-/// last queried the others for their flushes. So after this time it has either learned of the flush or stopped.
-const COMMIT_TIMEOUT: Duration = FLUSH_SYNC_TTL.saturating_add(Duration::from_millis(100));
+/// How long the commit round waits after the last answer. By then a member that has missed it has used up its leases, or the
+/// replicas refuse its entries. Nodes of release 0.6.0 rely on this wait alone.
+const COMMIT_TIMEOUT: Duration = STAMP_LEASE.saturating_add(Duration::from_millis(100));
+
+/// The error of a flush whose holds have not lasted.
+const TIMED_OUT: &str = "the flush has timed out, so items that were in use may remain; try again";
 
 /// The feed logs a delayed flush when it is due, if a tick of the control thread has seen it before. A shorter delay
 /// than this may end before the next tick, so such a flush is logged at once.
@@ -74,9 +78,13 @@ pub(crate) enum FlushSchedule {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum FlushRound {
+enum FlushRound {
     Probe,
+    /// Waiting for the time to pass the leases of the members that the probe has missed.
+    AwaitLeases,
     Commit,
+    /// The commit round goes on, and a majority of each partition's replicas has the flush.
+    Release,
 }
 
 #[derive(Debug)]
@@ -84,6 +92,7 @@ pub(crate) struct FlushOp {
     ticket: Ticket,
     schedule: FlushSchedule,
     sender: FlushSender,
+    began_at: Mono,
     /// The highest stamp that the probe round has found.
     highest: Stamp,
     /// A majority of the ring's members.
@@ -94,6 +103,7 @@ pub(crate) struct FlushOp {
     acked: Slots,
     waiting: Slots,
     round: FlushRound,
+    holders: Holders,
 }
 
 impl Commands {
@@ -116,97 +126,121 @@ impl Commands {
             return ctx.effects.push(Effect::Respond(ticket, refusal));
         }
 
-        ctx.shared.flush_sync.note_probe(ctx.cluster_time());
+        let waiting = reachable_others(ctx);
+        let prefix = if let FlushSchedule::Prefix { prefix, .. } = &schedule { prefix.clone() } else { Bytes::new() };
+        let (holders, hold) = Holders::begin(ctx, me, &waiting, prefix);
 
         let members = layout.config.members.len();
-        let needed = majority(members);
-        let waiting = reachable_others(ctx);
-        let highest = ctx.shared.clock.latest();
-        let acked = Slots::from_slice(&[me]);
-
-        let probe = if matches!(schedule, FlushSchedule::Prefix { .. }) {
-            ctx.shared.flushes().prefix_request(PrefixTable::default())
-        } else {
-            Request::Control(ControlRequest::FlushProbe)
-        };
-
-        let round = FlushRound::Probe;
-        let flush = FlushOp { ticket, schedule, sender, highest, needed, members, acked, waiting, round };
-        let id = self.flushes.insert(flush);
+        let id = self.flushes.insert(FlushOp {
+            ticket,
+            schedule,
+            sender,
+            began_at: ctx.mono(),
+            highest: ctx.shared.clock.latest(),
+            needed: majority(members),
+            members,
+            acked: Slots::from_slice(&[me]),
+            waiting,
+            round: FlushRound::Probe,
+            holders,
+        });
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
-        self.send_flush_round(ctx, id, &probe);
+        self.send_flush_round(ctx, id, Purpose::FlushProbe, &hold);
     }
 
-    fn send_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
-        let Some(flush) = self.flushes.get(id) else { return };
-        let round = flush.round;
-
-        for slot in flush.waiting.clone() {
-            let purpose = match round {
-                FlushRound::Probe => Purpose::FlushProbe(id),
-                FlushRound::Commit => Purpose::FlushCommit(id),
-            };
-            if !ctx.call(slot, purpose, request.clone()) {
-                self.on_flush_reply(ctx, id, slot, round, None);
-            }
-        }
-
+    fn send_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId, purpose: fn(OpId) -> Purpose, request: &Request) {
+        let Some(flush) = self.flushes.get_mut(id) else { return };
+        flush.waiting.retain(|slot| ctx.call(*slot, purpose(id), request.clone()));
         self.check_flush(ctx, id);
     }
 
-    /// Handles a member's reply in the probe or commit round. `reply` is `None` if it was lost.
-    pub(crate) fn on_flush_reply(
-        &mut self,
-        ctx: &mut Context<'_>,
-        id: OpId,
-        from: Slot,
-        round: FlushRound,
-        reply: Option<Reply>,
-    ) {
+    /// Handles a member's reply to the probe. `reply` is `None` if it was lost.
+    pub(crate) fn on_probe_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(flush) = self.flushes.get_mut(id) else { return };
-        if flush.round != round || !flush.waiting.contains(&from) {
+        if flush.round != FlushRound::Probe || !flush.waiting.contains(&from) {
             return;
         }
 
-        flush.waiting.retain(|slot| *slot != from);
         match reply {
-            Some(Reply::Control(ControlReply::FlushStamp(stamp))) => {
-                flush.highest = flush.highest.max(stamp);
-                flush.acked.push(from);
+            Some(Reply::Flush(report)) => {
+                ctx.shared.flushes().merge_prefix_reply(&report.flushes);
+                flush.on_probed(from, report.flushes.latest, &report.leases);
             }
-            Some(Reply::Prefixes(reply)) if round == FlushRound::Probe => {
+            // Release 0.6.0 knows no holds, and reports the rest in exchange for an empty table.
+            Some(Reply::Control(ControlReply::Refused(_))) if flush.holders.on_refused(from) => {
+                let probe = ctx.shared.flushes().prefix_request(PrefixTable::default());
+                if ctx.call(from, Purpose::FlushProbe(id), probe) {
+                    return;
+                }
+            }
+            Some(Reply::Prefixes(reply)) => {
                 ctx.shared.flushes().merge_prefix_reply(&reply);
-                flush.highest = flush.highest.max(reply.latest);
-                flush.acked.push(from);
-            }
-            Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) => {
-                flush.acked.push(from);
-                self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
+                flush.on_probed(from, reply.latest, &[]);
             }
             _ => {}
         }
 
+        flush.waiting.retain(|slot| *slot != from);
+        self.check_flush(ctx, id);
+    }
+
+    /// Handles a member's reply to the commit. `reply` is `None` if it was lost.
+    pub(crate) fn on_commit_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let Some(flush) = self.flushes.get_mut(id).filter(|flush| flush.waiting.contains(&from)) else { return };
+        flush.waiting.retain(|slot| *slot != from);
+
+        if let Some(Reply::Control(ControlReply::Done) | Reply::Prefixes(_)) = reply {
+            flush.acked.push(from);
+            self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
+        }
+        self.check_flush(ctx, id);
+    }
+
+    /// Handles a member's reply to its release. `reply` is `None` if it was lost.
+    pub(crate) fn on_release_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let Some(flush) = self.flushes.get_mut(id) else { return };
+        flush.holders.on_released(from, reply.as_ref());
         self.check_flush(ctx, id);
     }
 
     /// The probe round ends once every member that seems alive has answered or is lost. The commit round ends early
-    /// only if it has failed, or if all members have the flush: an unreachable one may still order writes until
-    /// `COMMIT_TIMEOUT`.
+    /// only if it has failed, or if all members have the flush.
     fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(flush) = self.flushes.get(id).filter(|flush| flush.waiting.is_empty()) else { return };
+        let Some(flush) = self.flushes.get_mut(id) else { return };
 
-        let has_failed = || ctx.topology.layout().is_some_and(|layout| !is_on_each_majority(layout, &flush.acked));
-        if flush.round == FlushRound::Probe || flush.acked.len() == flush.members || has_failed() {
+        let is_over = match flush.round {
+            FlushRound::Probe => flush.waiting.is_empty(),
+            FlushRound::AwaitLeases => false,
+            FlushRound::Commit | FlushRound::Release => {
+                flush.release_if_spread(ctx, id);
+                let is_decided = flush.acked.len() == flush.members || flush.round == FlushRound::Commit;
+                is_decided && flush.waiting.is_empty() && !flush.holders.is_waiting()
+            }
+        };
+        if is_over {
             self.end_flush_round(ctx, id);
         }
     }
 
-    /// Ends the current round, after all replies or at its timeout: starts the commit round, or answers the client.
+    /// Ends the current round, after all replies or at its timeout: starts the next one, or answers the client.
     pub(crate) fn end_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(flush) = self.flushes.get(id) else { return };
+        let Some(flush) = self.flushes.get_mut(id) else { return };
+        if matches!(flush.round, FlushRound::Commit | FlushRound::Release) {
+            return self.finish_flush(ctx, id);
+        }
 
-        if flush.acked.len() < flush.needed || flush.round == FlushRound::Commit {
-            self.finish_flush(ctx, id);
+        // Without this wait, the stamp of the flush would take all clocks ahead of the time.
+        let present_ms = ctx.cluster_time().0.max(flush.highest.unix_ms());
+        let leased_for = Duration::from_millis(flush.holders.lease_of_missed().unix_ms().saturating_sub(present_ms));
+
+        if flush.acked.len() < flush.needed {
+            let unmet = flush.unmet();
+            self.cancel_flush(ctx, id, unmet);
+        } else if flush.round == FlushRound::Probe && !leased_for.is_zero() {
+            flush.round = FlushRound::AwaitLeases;
+            self.flushes.set_timer(ctx.mono().after(leased_for.min(STAMP_LEASE)), id, ctx);
+        } else if ctx.mono().since(flush.began_at) >= HOLD_TIMEOUT {
+            self.refuse_flush(ctx, id, TIMED_OUT.to_owned());
         } else if flush.sender.has_given_up(ctx.cluster_time()) {
             self.refuse_flush(ctx, id, "the deadline has passed".to_owned());
         } else {
@@ -222,7 +256,7 @@ impl Commands {
         };
 
         let Some(flush) = self.flushes.get_mut(id) else { return };
-        debug_assert!(flush.round == FlushRound::Probe, "a flush gets one stamp");
+        debug_assert!(matches!(flush.round, FlushRound::Probe | FlushRound::AwaitLeases), "a flush gets one stamp");
         debug_assert!(flush.acked.len() >= flush.needed, "the stamp must be above those of a majority");
 
         flush.round = FlushRound::Commit;
@@ -230,8 +264,8 @@ impl Commands {
         flush.acked = Slots::from_slice(&[me]);
         flush.waiting = reachable_others(ctx);
 
-        ctx.shared.clock.observe(flush.highest);
-        let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, flush.highest);
+        let floor = flush.highest.max(flush.holders.lease_of_missed());
+        let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, floor);
         let Some(request) = commit(ctx.shared, ctx.cluster_time(), flush.schedule.clone(), stamp) else {
             ctx.counters.flush_prefixes_refused.increment();
             let refusal = format!(
@@ -246,38 +280,60 @@ impl Commands {
         }
 
         self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
-        self.send_flush_round(ctx, id, &request);
+        self.send_flush_round(ctx, id, Purpose::FlushCommit, &request);
+    }
+
+    fn refuse_flush(&mut self, ctx: &mut Context<'_>, id: OpId, reason: String) {
+        self.cancel_flush(ctx, id, Response::ServerError(reason));
     }
 
     /// Ends a flush that has changed nothing.
-    fn refuse_flush(&mut self, ctx: &mut Context<'_>, id: OpId, reason: String) {
-        if let Some(flush) = self.flushes.close(id, ctx) {
-            ctx.effects.push(Effect::Respond(flush.ticket, Response::ServerError(reason)));
-        }
+    fn cancel_flush(&mut self, ctx: &mut Context<'_>, id: OpId, response: Response) {
+        let Some(mut flush) = self.flushes.close(id, ctx) else { return };
+        flush.holders.release(ctx, id, |_| true);
+        ctx.effects.push(Effect::Respond(flush.ticket, response));
     }
 
-    /// Answers OK if no read at quorum can miss the flush, on any node.
+    /// Answers OK if no read at quorum can miss the flush, on any node, and no write has crossed it.
     fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(flush) = self.flushes.close(id, ctx) else { return };
-        let FlushOp { acked, needed, round, ticket, .. } = flush;
+        let Some(mut flush) = self.flushes.close(id, ctx) else { return };
+        flush.holders.release_after_commit(ctx, id, &flush.acked);
 
-        let response = match ctx.topology.layout() {
-            Some(layout) if round == FlushRound::Commit && acked.len() >= needed => {
-                if is_on_each_majority(layout, &acked) {
-                    Response::Ok
-                } else {
-                    let members = layout.config.members.len();
-                    let text = format!("flushed on {} of {members} nodes, on the others when they return", acked.len());
-                    Response::ServerError(text)
-                }
+        let acked = flush.acked.len();
+        let response = match ctx.topology.layout().filter(|_| acked >= flush.needed) {
+            None => flush.unmet(),
+            Some(layout) if !is_on_each_majority(layout, &flush.acked) => {
+                let members = layout.config.members.len();
+                Response::ServerError(format!("flushed on {acked} of {members} nodes, on the others when they return"))
             }
-            _ => Response::Unmet(format!("quorum not reached ({} of {needed})", acked.len())),
+            Some(layout) if !flush.holders.is_barrier(layout) => Response::ServerError(TIMED_OUT.to_owned()),
+            Some(_) => Response::Ok,
         };
-        ctx.effects.push(Effect::Respond(ticket, response));
+        ctx.effects.push(Effect::Respond(flush.ticket, response));
     }
 }
 
 impl FlushOp {
+    fn on_probed(&mut self, member: Slot, latest: Stamp, leases: &[(Slot, Stamp)]) {
+        self.highest = self.highest.max(latest);
+        self.acked.push(member);
+        self.holders.on_probed(member, leases);
+    }
+
+    /// Releases the members that have the flush, once every quorum knows it. Before that, a leader could report a miss for
+    /// an item that a later read finds on other replicas.
+    fn release_if_spread(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let is_spread = || ctx.topology.layout().is_some_and(|layout| is_on_each_majority(layout, &self.acked));
+        if self.round == FlushRound::Release || is_spread() {
+            self.round = FlushRound::Release;
+            self.holders.release(ctx, id, |member| self.acked.contains(&member));
+        }
+    }
+
+    fn unmet(&self) -> Response {
+        Response::Unmet(format!("quorum not reached ({} of {})", self.acked.len(), self.needed))
+    }
+
     /// Logs the flush here, and tells the others to. Each notice precedes the commit on its link, so whoever
     /// acknowledges the commit has logged it.
     fn log_in_feeds(&self, ctx: &mut Context<'_>, id: OpId, stamp: Stamp) {
@@ -313,6 +369,7 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
     let flush = match schedule {
         // `floor` flushes at once. A pending flush with a time in the past cancels any earlier delayed flush.
         FlushSchedule::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
+        FlushSchedule::At(at) if Stamp::end_of(at.0) < stamp => return commit(shared, now, FlushSchedule::Now, stamp),
         FlushSchedule::At(at) => FlushState { pending: Some((stamp, at)), ..none },
         FlushSchedule::Over { over_ms } => FlushState { paced: Some(PacedFlush { stamp, from: now, over_ms }), ..none },
         FlushSchedule::Prefix { prefix, at } => {
@@ -332,20 +389,4 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
 
     shared.flushes().merge(flush);
     Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
-}
-
-/// Whether these nodes include a majority of the replicas of every partition. A majority of the ring is not enough: in
-/// a larger cluster a partition's replicas may all be among the others.
-fn is_on_each_majority(layout: &Layout, acked: &[Slot]) -> bool {
-    let mut has_acked = vec![false; usize::from(SLOTS_MAX)];
-    for slot in acked {
-        has_acked[slot.index()] = true;
-    }
-
-    let is_majority = |replicas: &[Slot]| {
-        replicas.iter().filter(|replica| has_acked[replica.index()]).count() >= majority(replicas.len())
-    };
-    Partition::all().all(|partition| {
-        is_majority(layout.replicas(partition)) && layout.next_replicas(partition).is_none_or(is_majority)
-    })
 }

@@ -1,8 +1,7 @@
 //! Identifies the operation that waits for the reply to a call.
 
-use memring_cluster::now::Mono;
 use memring_protocol::key::{Key, Partition};
-use memring_protocol::version::{Ballot, Slot, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use smallvec::SmallVec;
 
 use super::ops::OpId;
@@ -33,12 +32,14 @@ pub(crate) enum Purpose {
     Partial(OpId),
     /// A request to accept this node as the partition's leader.
     Prepare(Partition, Ballot),
-    /// A query, sent at this time, for the flushes that a replica knows.
-    FlushSync(Mono),
+    /// A request for a stamp lease. A replica of release 0.6.0 is asked only for its flushes, in exchange for this lease.
+    FlushSync(Option<Stamp>),
     /// The first round of a flush.
     FlushProbe(OpId),
     /// The second round of a flush.
     FlushCommit(OpId),
+    /// The end of the hold of a flush.
+    FlushRelease(OpId),
     /// Statistics, for `stats cluster` or `config get status`.
     Sum(OpId),
     /// Statistics, for the version of the node list.
@@ -93,14 +94,24 @@ impl Purpose {
             Self::Read(_) | Self::Compare(..) | Self::PreVote(_) => true,
             Self::Lookup(..) | Self::Lineage(_) | Self::Fetch(_) | Self::FlushSync(_) => true,
             Self::Replicate(_) | Self::Partial(_) | Self::Prepare(..) | Self::Replay(..) => true,
-            Self::Write(_) | Self::Relay(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
+            Self::Write(_) | Self::Relay(_) | Self::FlushProbe(_) | Self::FlushCommit(_) | Self::FlushRelease(_) => {
+                false
+            }
             Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
         }
     }
 
     /// Whether the operation retries elsewhere when the peer becomes silent. Queries of all members keep waiting.
     pub(super) fn is_rerouted(&self) -> bool {
-        !matches!(self, Self::FlushProbe(_) | Self::FlushCommit(_) | Self::Sum(_) | Self::List(_) | Self::Explain(_))
+        !matches!(
+            self,
+            Self::FlushProbe(_)
+                | Self::FlushCommit(_)
+                | Self::FlushRelease(_)
+                | Self::Sum(_)
+                | Self::List(_)
+                | Self::Explain(_)
+        )
     }
 }
 
@@ -115,7 +126,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Replicate(_) | Purpose::Partial(_) => &counters.hops_replicate,
         Purpose::Prepare(..) | Purpose::PreVote(_) => &counters.hops_promise,
         Purpose::FlushSync(_) => &counters.hops_touch,
-        Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,
+        Purpose::FlushProbe(_) | Purpose::FlushCommit(_) | Purpose::FlushRelease(_) => &counters.hops_flush,
         Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) => &counters.hops_stats,
         Purpose::Replay(..) => &counters.hops_replay,
     }

@@ -6,13 +6,14 @@
 
 use memring_cluster::mutation::{KeyChange, is_blind, is_unordered_at_one};
 use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
-use memring_protocol::entry::{Body, Entry};
+use memring_protocol::entry::{Body, Entry, UnixMillis};
 use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Stamp, Version};
 use memring_store::EntryChange::{self, Keep};
 use memring_store::{CurrentEntry, UpdateOutcome};
 
-use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
+use super::barrier::crosses_flush;
+use super::certainty::{Certainty, Findings, LeaderLookup, flush_since, knows_newest, local_parent};
 use super::commands::{WriteEffect, run_batch, run_one};
 use super::lineage_query::FetchedLineage;
 use super::outcome::{BATCH_DECLINED, Outcome};
@@ -25,6 +26,8 @@ use crate::worker::runtime::context::Context;
 pub(super) enum ApplyResult {
     /// The term is over: this node has promised to follow a leader with a later ballot.
     Deposed,
+    /// A flush may lie between the old entry and the new one, so the write must start again.
+    CrossesFlush,
     /// A quorum lookup is needed first: this term has not seen the key, or the leader may have evicted it.
     NeedsLookup,
     /// A retry needs the other replicas' records of the key's versions.
@@ -138,8 +141,7 @@ impl<'a> OrderedWrite<'a, '_> {
             return (Keep, ApplyResult::Deposed);
         }
 
-        // The attempt may be late, and its retry flushed already. A lookup shows whether the term still holds.
-        if ctx.shared.flush_sync.has_flush_since(request.id) && self.lookup_of_term().is_none() {
+        if self.may_repeat_flushed_write(ctx.cluster_time()) {
             return (Keep, ApplyResult::NeedsLookup);
         }
 
@@ -170,6 +172,27 @@ impl<'a> OrderedWrite<'a, '_> {
             Some(effect) => self.decide_effect(held, base, &prior, effect),
             None => (Keep, declined_batch()),
         }
+    }
+
+    /// Whether the attempt may be late, and its retry flushed already. The flush has then removed the version that outranks
+    /// this term's. A lookup that begins after the flush shows whether the term still holds.
+    #[inline]
+    fn may_repeat_flushed_write(&self, now: UnixMillis) -> bool {
+        let flush = flush_since(self.ctx, now, self.request);
+        flush.is_some() && self.lookup_of_term().is_none_or(|lookup| lookup.flush != flush)
+    }
+
+    /// Whether a change must not be stored with the stamp that it has got. If so, it is no longer in flight.
+    #[inline]
+    fn withdraws(&self, base: Option<&Entry>, stamp: Stamp) -> bool {
+        let Self { ctx, request, .. } = *self;
+        let is_withdrawn = crosses_flush(ctx, &request.key, base.map(|base| base.version.stamp), stamp)
+            || self.may_repeat_flushed_write(UnixMillis(stamp.unix_ms()));
+
+        if is_withdrawn {
+            ctx.shared.roles.end_change(&request.key);
+        }
+        is_withdrawn
     }
 
     /// Returns what is known from the local store or from the write's lookup, or `None` if a new lookup is needed.
@@ -273,6 +296,9 @@ impl<'a> OrderedWrite<'a, '_> {
 
         let next_version = || self.next_version(held, prior, lineage, reserved_stamp);
         match build_update(request.mutations.one(), outcome, change, next_version) {
+            KeyUpdate::New { entry, .. } if self.withdraws(base.as_ref(), entry.version.stamp) => {
+                (Keep, ApplyResult::CrossesFlush)
+            }
             KeyUpdate::New { outcome, change, entry } => {
                 if absence == Some(AbsenceReason::UnprovenCopy) {
                     self.count_unproven(held, prior, entry.version.stamp);

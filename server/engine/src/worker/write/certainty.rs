@@ -7,8 +7,8 @@
 
 use memring_cluster::lookup::{LeaderCopy, QuorumLookup};
 use memring_cluster::quorum::Slots;
-use memring_messages::{Mutations, Parent};
-use memring_protocol::entry::Entry;
+use memring_messages::{Mutations, Parent, WriteId, WriteRequest};
+use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
@@ -74,6 +74,8 @@ pub(crate) struct LeaderLookup {
     pub(super) repeats: u8,
     /// How often writes had found the key on no replica when the lookup began.
     pub(super) absences: u32,
+    /// The result of [`flush_since`] when the lookup began.
+    pub(super) flush: Option<Stamp>,
 }
 
 impl LeaderLookup {
@@ -173,6 +175,15 @@ impl LeaderLookup {
             was_idle,
         }
     }
+}
+
+/// Returns the stamp of the key's latest flush, if the write may be retried and has begun before that flush.
+#[inline]
+pub(super) fn flush_since(ctx: &Context<'_>, now: UnixMillis, request: &WriteRequest) -> Option<Stamp> {
+    if request.id == WriteId::NONE {
+        return None;
+    }
+    ctx.shared.store.covering_flush(now, &request.key, request.id.0)
 }
 
 /// Whether the leader knows the newest entry of a key without a lookup. Every write of its term has passed through

@@ -5,7 +5,7 @@
 //!
 //! | the write needs | phase | file |
 //! |---|---|---|
-//! | the recent flushes | `AwaitFlushState` | `flush_sync.rs` |
+//! | no flush in progress, and a stamp lease | `AwaitFlushState` | `flush_sync.rs` |
 //! | to know that no other replica leads | `PreVote`, or `Relayed` if one does | `pre_vote.rs` |
 //! | a [`Term`](crate::state::copies::Term) of this node | `AwaitTerm` | `takeover.rs` |
 //! | the key's newest version | `Lookup` | `lookup.rs` |
@@ -31,6 +31,7 @@ use memring_protocol::message::{Refusal, RequestId, WriteReply};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::apply::{ApplyResult, apply_ordered};
+use super::barrier::may_order;
 use super::certainty::LeaderLookup;
 use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
@@ -70,7 +71,7 @@ pub(crate) enum WriteOrigin {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "every write is replicated, and a box would cost each one an allocation")]
 pub(crate) enum WritePhase {
-    /// Waiting for the flush state of a majority of the partition's replicas.
+    /// Waiting for the end of a flush's hold, or for the stamp leases of a majority of the partition's replicas.
     AwaitFlushState,
     /// Asking the other replicas whether they hear a leader.
     PreVote(PendingPreVote),
@@ -151,9 +152,9 @@ impl Leader {
         let timeout = Duration::from_millis(request.timeout_ms.into()).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
 
-        // Writes that wait for news of flushes came first, so they must be ordered first.
+        // Writes that wait for a flush or a lease came first, so they must be ordered first.
         if !self.flush_sync.is_empty() {
-            self.resume_flush_synced(ctx);
+            self.resume_after_changes(ctx);
         }
 
         let is_unordered = needs_no_term(&request);
@@ -218,11 +219,11 @@ impl Leader {
             return self.refuse(ctx, id, Refusal::NotReplica);
         }
 
-        // The copy must be complete, and this node must know of recent `flush_all`s, or it would build on flushed data.
+        // The copy must be complete, and no flush may be unknown to this node, or it would build on flushed data.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
-        if !ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {
+        if !may_order(ctx, &write.request.key) {
             return self.await_flush_state(ctx, partition, id);
         }
 
@@ -241,6 +242,7 @@ impl Leader {
 
             match apply_ordered(ctx, &write.request, write.lookup.as_deref(), write.fetched.as_deref(), term) {
                 ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
+                ApplyResult::CrossesFlush => return self.await_flush_state(ctx, partition, id),
                 ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
                 ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),
                 ApplyResult::NeedsLineage => return self.await_lineage(ctx, id),

@@ -12,7 +12,7 @@ use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use memring_store::buffer_pool::detach_from_reply;
 
-use super::certainty::LeaderLookup;
+use super::certainty::{LeaderLookup, flush_since};
 use super::feed::is_logged_by_lookup;
 use super::leader::{Leader, LeaderWrite, WritePhase};
 use crate::worker::runtime::context::Context;
@@ -48,8 +48,9 @@ impl Leader {
         let replies = QuorumLookup::new(replicas, me);
         let epoch = ctx.topology.epoch();
         let repeats = write.lookup.as_ref().map_or(0, |last| last.repeats.saturating_add(1));
+        let flush = flush_since(ctx, ctx.cluster_time(), &write.request);
         let lookup =
-            LeaderLookup { ballot, epoch, replies, incomplete: Slots::new(), changes_ended, absences, repeats };
+            LeaderLookup { ballot, epoch, replies, incomplete: Slots::new(), changes_ended, absences, repeats, flush };
         write.phase = WritePhase::Lookup(Box::new(lookup));
 
         for slot in replicas.iter().copied().filter(|slot| *slot != me) {

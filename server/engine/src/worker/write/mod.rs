@@ -11,6 +11,7 @@
 mod absent_delete;
 mod apply;
 mod attempt;
+mod barrier;
 mod batch;
 mod certainty;
 mod commands;

@@ -10,6 +10,7 @@ use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Slot, Version};
 use memring_store::ApplyOutcome;
 
+use super::barrier::crosses_flush;
 use super::leader::{Leader, LeaderWrite, WritePhase};
 use super::versioning::next_stamp;
 use crate::state::copies::Term;
@@ -79,7 +80,8 @@ impl Leader {
     }
 }
 
-/// Applies a touch to the stub. Returns `None` for any other write, for a retry, or if a newer entry has turned up.
+/// Applies a touch to the stub. Returns `None` for any other write, for a retry, or if a newer entry or a flush has
+/// turned up.
 fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<PartialEntry> {
     let request = &write.request;
     let mutation @ &Mutation::Touch(expiry) = request.mutations.one()? else { return None };
@@ -98,6 +100,10 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<PartialEn
 
     let lineage = Lineage { write: request.id, parent: Parent::Exactly(base.stamp) };
     let version = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, base.stamp, Some(lineage)) };
+    if crosses_flush(ctx, &request.key, Some(base.stamp), version.stamp) {
+        return None;
+    }
+
     shared.roles.begin_change(&request.key);
     if shared.store.disk_values().touch(now, &request.key, base, version, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(&request.key);
