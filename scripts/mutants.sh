@@ -477,6 +477,21 @@ mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only ser
   'if compared_at.is_none() || now <= retiring.begins {'
 
 # Time: whose clock it is, and how it is followed.
+mutant late_coordinator_unnoticed paused_clocks/a_lock_that server/engine/src/worker/write/attempt_time.rs \
+  'is_late(sent_at, now) &&' \
+  'is_late(sent_at, sent_at) && now.0 > 0 &&'
+mutant late_leader_unnoticed paused_clocks/a_lock_that server/engine/src/worker/runtime/late_clock.rs \
+  '&& replicate.resend.is_none()' \
+  '&& replicate.resend.is_some()'
+mutant short_ttl_acknowledged paused_clocks/a_lock_that server/engine/src/worker/write/operation.rs \
+  'ctx.was_late(self.time_base) &&' \
+  'false && ctx.was_late(self.time_base) &&'
+mutant waiting_command_keeps_short_ttl paused_clocks/a_lock_that server/engine/src/worker/command/batch.rs \
+  'if has_ttl {' \
+  'if has_ttl && false {'
+mutant ttl_from_late_time paused_clocks/a_node_that_knows server/engine/src/worker/runtime/late_clock.rs \
+  'wall_clock.exptimes(self.ttl_start())' \
+  'wall_clock.exptimes(self.cluster_time())'
 mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
   'clock.start(base, effects);' \
   'let _ = base; clock.start(clock.wall_base(), effects);'

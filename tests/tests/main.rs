@@ -32,6 +32,7 @@ mod overload;
 mod own_writes;
 mod partial_entries;
 mod partial_failures;
+mod paused_clocks;
 mod peer_requests;
 mod planned_stops;
 mod prefix_flush;

@@ -105,7 +105,8 @@ pub enum Reply {
     /// Like [`WriteReply::Ordered`], with the lineage of the version.
     Ordered(Version, Lineage),
     /// The attempt has had no effect, because the key may have a later version than its
-    /// [stamp](crate::AttemptStamp). A new attempt needs a stamp above this one.
+    /// [stamp](crate::AttemptStamp). A new attempt needs a stamp above this one. It also rejects a write with a
+    /// TTL that seems old. In reply to such an entry, it says that a complete copy holds the entry.
     Outdated(Stamp),
     /// The outcome of each mutation of a batch, or `None` if it is in doubt. A batch that fails gets a [`Reply::Write`].
     Batch(Vec<Option<MutationOutcome>>),

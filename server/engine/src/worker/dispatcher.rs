@@ -18,6 +18,7 @@ use super::read::{EndedMetaRead, READ_TIMEOUT};
 use super::replica_requests;
 use super::runtime::calls::PeerCall;
 use super::runtime::context::Context;
+use super::runtime::late_clock::HELD;
 use super::runtime::loads::{PendingLoad, Waiter};
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -217,6 +218,10 @@ impl Dispatcher {
             (Purpose::PreVote(op), reply) => writes.leader.on_pre_vote(ctx, op, from, reply),
             (Purpose::Lineage(op), reply) => writes.leader.on_lineage_reply(ctx, op, reply),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
+            (Purpose::Replicate(op) | Purpose::Partial(op), Some(Reply::Outdated(present))) => {
+                ctx.shared.clock.observe(present);
+                writes.leader.on_acknowledgement(ctx, op, from, HELD);
+            }
             (Purpose::Replicate(op), reply) => match reply {
                 Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
                 _ => writes.leader.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),

@@ -16,6 +16,7 @@ use memring_protocol::version::Ballot;
 use memring_store::Access;
 
 use super::runtime::context::Context;
+use super::runtime::late_clock::{HELD, has_old_entry, held_at, is_old_entry};
 use super::runtime::loads::{PeerRead, Waiter};
 use super::{Worker, topology_at};
 use crate::effect::{Effect, LinkId};
@@ -32,8 +33,12 @@ pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
         return answer_with_disks(ctx, link, id, read);
     }
 
-    let answer = replica::answer(ctx.shared, ctx.topology, ctx.cluster_time(), request);
-    let reply = answer.unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)));
+    let is_old = has_old_entry(ctx.cluster_time(), &request);
+    let reply = match replica::answer(ctx.shared, ctx.topology, ctx.cluster_time(), request) {
+        Some(Reply::Replicate(HELD)) if is_old => held_at(ctx.cluster_time()),
+        Some(reply) => reply,
+        None => Reply::Control(ControlReply::Refused(Refusal::Busy)),
+    };
     ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 }
 
@@ -167,7 +172,11 @@ impl Worker {
         } else {
             Acknowledgement::Refused(Refusal::Busy)
         };
-        effects.push(Effect::Acknowledge(link, id, acknowledgement));
+        if is_old_entry(now.cluster, replicate) && acknowledgement == HELD {
+            effects.push(Effect::Answer(link, Message::Reply(id, held_at(now.cluster))));
+        } else {
+            effects.push(Effect::Acknowledge(link, id, acknowledgement));
+        }
 
         if trace::is_on() {
             self.tracer().effects(&effects[before..]);

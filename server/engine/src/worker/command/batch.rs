@@ -19,6 +19,7 @@ use super::parent::{Requester, WriteParent};
 use crate::effect::Ticket;
 use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;
+use crate::worker::runtime::late_clock::sets_ttl;
 use crate::worker::runtime::purpose::KeyReadId;
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::runtime::watch::PriorState;
@@ -56,6 +57,9 @@ impl Commands {
         self.deferred.release(&ctx.effects[first_effect..]);
 
         while let Some(ticket) = self.deferred.next_ready() {
+            if self.deferred.time_base_of(ticket).is_some_and(|base| ctx.was_late(base)) {
+                self.plan_late_command(ticket);
+            }
             if self.deferred.may_join_group(ticket) && self.start_group(ctx, ticket) {
                 continue;
             }
@@ -66,6 +70,14 @@ impl Commands {
                 Plan::Answer(result) => self.answer_operation(ctx, operation, result),
             }
         }
+    }
+
+    /// Fails a command that was read while the time was late, if that has shortened its TTL. The commands that follow it may
+    /// be as old, so it begins no group.
+    #[cold]
+    fn plan_late_command(&mut self, ticket: Ticket) {
+        let has_ttl = mutation_of(self.deferred.operation(ticket)).is_some_and(|mutation| sets_ttl(&mutation));
+        self.deferred.set_plan(ticket, if has_ttl { Plan::Answer(WriteResult::NOT_TRIED) } else { Plan::StartAlone });
     }
 
     /// Starts as many commands from `first` on as one write can stand for. Returns false if it must start alone.

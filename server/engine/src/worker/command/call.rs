@@ -8,6 +8,7 @@ use memring_protocol::text::{EchoFlags, MetaRequest};
 use memring_store::{Access, MissReason};
 
 use crate::effect::Ticket;
+use crate::worker::runtime::late_clock::TimeBase;
 
 /// A meta command that waits for its result, with the flags that its response depends on.
 #[derive(Clone, Debug)]
@@ -36,6 +37,8 @@ pub(crate) struct MetaCall {
     pub(super) level: Option<Level>,
     /// When its read has begun.
     pub(super) read_at: Mono,
+    /// The time from which its TTLs count, when its read has begun.
+    pub(super) time_base: TimeBase,
     /// Why the read found nothing. Only determined while a client watches fetches.
     pub(super) miss_reason: MissReason,
     /// The item's access state from the first read, if the leader was called for a lease afterwards.
@@ -74,6 +77,7 @@ impl MetaCall {
             level: request.level(),
             miss_reason: MissReason::Absent,
             read_at: Mono(0),
+            time_base: TimeBase::default(),
             first_access: None,
         }
     }

@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use super::call::MetaCall;
 use super::parent::Requester;
 use crate::effect::{Effect, Ticket};
+use crate::worker::runtime::late_clock::TimeBase;
 use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
 type Tickets = SmallVec<[Ticket; 1]>;
@@ -69,6 +70,8 @@ pub(super) struct DeferredCommands {
 pub(super) struct DeferredCommand {
     pub(super) operation: KeyOperation,
     pub(super) plan: Plan,
+    /// The time from which its TTL counts.
+    time_base: TimeBase,
     state: State,
     /// When it arrived, if it extends a run of plain sets and deletes.
     joined_run_at: Option<Mono>,
@@ -91,13 +94,25 @@ impl DeferredCommands {
     }
 
     /// Holds an operation until its predecessors, which are in flight, have their responses.
-    pub(super) fn push(&mut self, now: Mono, ticket: Ticket, operation: KeyOperation, deferral: Deferral<'_>) {
+    pub(super) fn push(
+        &mut self,
+        now: Mono,
+        time_base: TimeBase,
+        ticket: Ticket,
+        operation: KeyOperation,
+        deferral: Deferral<'_>,
+    ) {
         let Deferral { after, extends_run, .. } = deferral;
         assert!(!after.is_empty(), "a deferred command waits for another");
 
         let joined_run_at = extends_run.then_some(now);
-        let command =
-            DeferredCommand { operation, plan: Plan::Start, state: State::Blocked(after.into()), joined_run_at };
+        let command = DeferredCommand {
+            operation,
+            plan: Plan::Start,
+            time_base,
+            state: State::Blocked(after.into()),
+            joined_run_at,
+        };
         self.commands.insert(ticket, Box::new(command));
         for earlier in after {
             self.followers.entry(*earlier).or_default().push(ticket);
@@ -137,6 +152,16 @@ impl DeferredCommands {
         *self.commands.remove(&ticket).expect("a ready command is deferred")
     }
 
+    /// Returns the time base of a command that has yet to start.
+    pub(super) fn time_base_of(&self, ticket: Ticket) -> Option<TimeBase> {
+        let command = &self.commands[&ticket];
+        matches!(command.plan, Plan::Start | Plan::StartAlone).then_some(command.time_base)
+    }
+
+    pub(super) fn set_plan(&mut self, ticket: Ticket, plan: Plan) {
+        self.command_mut(ticket).plan = plan;
+    }
+
     /// Whether a command may be the first of a group.
     pub(super) fn may_join_group(&self, ticket: Ticket) -> bool {
         matches!(self.commands[&ticket].plan, Plan::Start)
@@ -149,7 +174,7 @@ impl DeferredCommands {
         let mut candidates = BTreeSet::from([first]);
 
         while let Some(ticket) = candidates.pop_first() {
-            let DeferredCommand { operation, plan, state, joined_run_at } = &*self.commands[&ticket];
+            let DeferredCommand { operation, plan, state, joined_run_at, .. } = &*self.commands[&ticket];
             if operation.key() != key {
                 continue;
             }

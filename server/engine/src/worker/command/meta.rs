@@ -19,6 +19,7 @@ use crate::effect::{Effect, Ticket};
 use crate::state::{Shortfall, UnmetPolicy};
 use crate::worker::read::{KeyRead, KeyReads, READ_TIMEOUT, ReadHit, ReadUnmet, ReplyShape, count_answered_key};
 use crate::worker::runtime::context::Context;
+use crate::worker::runtime::late_clock::{TimeBase, sets_ttl};
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
@@ -39,6 +40,7 @@ impl Commands {
             level: None,
             miss_reason: MissReason::Absent,
             read_at: ctx.mono(),
+            time_base: TimeBase::default(),
             first_access: None,
         };
 
@@ -49,6 +51,9 @@ impl Commands {
     /// Starts an ordinary read: from this node's copy if that is enough, and otherwise from the replicas.
     pub(super) fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.read_at = ctx.mono();
+        if call.lease_request.is_some() {
+            call.time_base = ctx.time_base();
+        }
         call.miss_reason = ctx.miss_reason(&key);
         let access = call.access();
         let level = if call.lease_request.is_some() { Some(Level::Quorum) } else { call.level };
@@ -105,9 +110,14 @@ impl Commands {
             None => (GetMutation { is_peek: call.is_peek, ..GetMutation::default() }, call.read_at.after(READ_TIMEOUT)),
         };
 
+        let mutation = Mutation::MetaGet(get);
+        if sets_ttl(&mutation) && ctx.was_late(call.time_base) {
+            return self.answer_meta(ctx, &key, &mutation, &call, WriteResult::NOT_TRIED);
+        }
+
         call.first_access = first_access;
         let target = WriteTarget::at(key, call.level);
-        self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), Some(deadline));
+        self.start_write(ctx, target, mutation, Requester::Meta(call), Some(deadline));
     }
 
     /// Answers a meta command that ran at the leader.

@@ -29,7 +29,7 @@ const VALUE_FLAGS: &[u8] = b"vs";
 
 #[inline]
 pub(super) fn meta_get(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
-    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.exptimes();
     let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
     let target = WriteTarget::at(request.key().to_key(), request.level());
 
@@ -70,7 +70,7 @@ pub(super) fn meta_set(
 ) -> KeyOperation {
     let target = WriteTarget { is_meta_set: true, ..WriteTarget::at(request.key().to_key(), request.level()) };
     ctx.tally.count_store(target.key.len(), value.len());
-    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.exptimes();
     let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);
 
     let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
@@ -97,7 +97,7 @@ pub(super) fn meta_set(
 
 #[inline]
 pub(super) fn meta_delete(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
-    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.exptimes();
 
     // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
     let keeps_item = request.invalidates() || request.empties();
@@ -123,7 +123,7 @@ pub(super) fn meta_arithmetic(
     request: &MetaRequest<'_>,
     direction: Direction,
 ) -> KeyOperation {
-    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.exptimes();
     let new_expiry = request.exptime().map(to_expiry);
     let created = |exptime| created_expiry(request, to_expiry(exptime), new_expiry);
     let arithmetic = ArithmeticMutation {

@@ -182,7 +182,7 @@ impl Commands {
             *wants_value = !deferral.is_binary_touch || is_observed(ctx.shared);
         }
 
-        self.deferred.push(ctx.mono(), ticket, operation, deferral);
+        self.deferred.push(ctx.mono(), ctx.time_base(), ticket, operation, deferral);
         true
     }
 
@@ -215,7 +215,7 @@ impl Commands {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
                 let wants_value = true;
-                let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
+                let expiry = ctx.exptimes()(*exptime);
                 self.start_touching_reads(ctx, ticket, touched_keys(ctx, keys), expiry, *with_cas, wants_value);
             }
             Command::MetaGet(request)
@@ -291,7 +291,7 @@ impl Commands {
 
     /// Flushes all keys, or those with a prefix, now or at `exptime`.
     fn flush_at(&mut self, ctx: &mut Context<'_>, ticket: Ticket, prefix: Option<&[u8]>, exptime: Option<i64>) {
-        let at = exptime.and_then(|exptime| ctx.shared.wall_clock.flush_moment(exptime, ctx.cluster_time()));
+        let at = exptime.and_then(|exptime| ctx.shared.wall_clock.flush_moment(exptime, ctx.ttl_start()));
         let schedule = match prefix {
             Some(prefix) => FlushSchedule::Prefix { prefix: Bytes::copy_from_slice(prefix), at },
             None => at.map_or(FlushSchedule::Now, FlushSchedule::At),
@@ -312,7 +312,7 @@ impl Commands {
     pub(crate) fn start_binary_touch(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let Command::GetAndTouch { exptime, keys, with_cas } = command else { unreachable!("a touch parses as gats") };
 
-        let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
+        let expiry = ctx.exptimes()(*exptime);
         let wants_value = is_observed(ctx.shared);
         self.start_touching_reads(ctx, ticket, touched_keys(ctx, keys), expiry, *with_cas, wants_value);
     }
@@ -372,7 +372,7 @@ impl Commands {
 /// Counts a command with one key, and returns its operation. Returns `None` for any other command.
 #[inline(always)]
 fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Option<KeyOperation> {
-    let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
+    let expiry = ctx.exptimes();
     let write = |key, mutation| KeyOperation::Write {
         target: WriteTarget::of(key),
         mutation,

@@ -5,6 +5,7 @@
 pub(crate) mod block;
 pub(crate) mod calls;
 pub(crate) mod context;
+pub(crate) mod late_clock;
 pub(crate) mod loads;
 pub(crate) mod ops;
 pub(crate) mod purpose;

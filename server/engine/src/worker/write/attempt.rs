@@ -7,16 +7,14 @@
 //! - The [`AttemptStamp`] does the same for a write at level one, which has no leader.
 
 use memring_messages::{AttemptStamp, WriteId, WriteRequest};
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, round_at};
 
+use super::attempt_time::ROUNDS_AHEAD;
 use super::operation::{WriteOp, is_unordered, may_retry};
 use super::short::ShortWrite;
 use super::target::{Destination, prefers_leader};
 use crate::worker::runtime::context::Context;
-
-/// A ballot's round is the time in milliseconds at which its term began. An attempt accepts rounds up to this far ahead
-/// of this node's clock, which covers the duration of a takeover and the difference between clocks.
-const ROUNDS_AHEAD: u64 = 500;
 
 /// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums guarantee less.
 #[inline]
@@ -68,7 +66,12 @@ fn allow_current_terms<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
         "only a repeatable write goes on after a lost attempt, and it is then in doubt"
     );
 
-    let current_round = round_at(ctx.cluster_time().0).max(write.terms.after.round());
+    allow_terms_at(write, ctx.cluster_time());
+}
+
+#[inline(always)]
+pub(super) fn allow_terms_at<P>(write: &mut WriteOp<P>, time: UnixMillis) {
+    let current_round = round_at(time.0).max(write.terms.after.round());
     write.terms.extend_to(Ballot::end_of(current_round + ROUNDS_AHEAD));
 }
 

@@ -28,9 +28,10 @@ use memring_messages::{Message, Reply, WriteId, WriteRequest};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{Refusal, RequestId, WriteReply};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::apply::{ApplyResult, apply_ordered};
+use super::attempt_time::may_shorten_ttl;
 use super::barrier::may_order;
 use super::certainty::LeaderLookup;
 use super::feed::{Applied, is_logged_by_lookup};
@@ -147,6 +148,13 @@ impl Leader {
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, request: WriteRequest) {
         if let Err(refusal) = self.admit_write(ctx, origin, &request) {
             return self.answer(ctx, origin, WriteReply::Refused(refusal));
+        }
+
+        if may_shorten_ttl(ctx.cluster_time(), &request)
+            && let Some(me) = ctx.topology.me()
+        {
+            let present = ctx.shared.clock.stamp(ctx.cluster_time(), me, Stamp::ZERO);
+            return self.answer(ctx, origin, Reply::Outdated(present));
         }
 
         let timeout = Duration::from_millis(request.timeout_ms.into()).min(WRITE_TIMEOUT_MAX);

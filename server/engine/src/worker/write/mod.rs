@@ -11,6 +11,7 @@
 mod absent_delete;
 mod apply;
 mod attempt;
+mod attempt_time;
 mod barrier;
 mod batch;
 mod certainty;
@@ -42,13 +43,15 @@ use std::time::Duration;
 use memring_cluster::now::Mono;
 use memring_cluster::quorum::Slots;
 use memring_messages::{Lineage, Mutations, Reply, Request, Retry, TermRange, WriteId};
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{COPIES_ALL, MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use self::absent_delete::{EarlyReply, record_early_reply, redirect_delete, send_to_others};
-use self::attempt::{begin_attempt, new_id};
+use self::attempt::{allow_terms_at, begin_attempt, new_id};
 pub(crate) use self::batch::{BatchResult, EndedBatch};
 use self::leader::{Leader, WriteOrigin};
 pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
@@ -57,11 +60,13 @@ use self::outcome::Outcome;
 use self::own_copy::OwnCopyFetch;
 use self::takeover::{RelayedAttempt, nominate};
 use self::target::{choose_destination, has_no_destination, lacks_replicas};
+use self::unordered::chosen_token;
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
+use crate::replica::plausible::is_plausible_stamp;
 use crate::state::Shortfall;
 
 /// After this time the coordinator tries another replica if the leader is silent and the write may be repeated.
@@ -167,6 +172,7 @@ impl<P> Writes<P> {
             stamp: Stamp::ZERO,
             stamp_rejected_by: None,
             short_write: None,
+            time_base: ctx.time_base(),
             deadline,
         };
         if replicas == 0 || copies > replicas {
@@ -184,6 +190,9 @@ impl<P> Writes<P> {
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.peers.is_partition_silent(ctx.topology, write.key.partition()) {
+            return self.give_up(ctx, id);
+        }
+        if write.attempt > 0 && write.has_short_ttl(ctx) {
             return self.give_up(ctx, id);
         }
 
@@ -269,6 +278,12 @@ impl<P> Writes<P> {
                 write.id = new_id(ctx, write);
                 self.attempt(ctx, id);
             }
+            WriteReply::Done(outcome @ MutationOutcome::Stored { token, bytes })
+                if bytes as usize > UNFRAGMENTED_BYTES_MAX =>
+            {
+                observe_token(ctx, write, Stamp(token));
+                self.on_write_done(ctx, id, from, Outcome::One(outcome));
+            }
             WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, Outcome::One(outcome)),
             WriteReply::Ordered(version) => self.on_ordered(ctx, attempt, from, version, None),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
@@ -324,6 +339,10 @@ impl<P> Writes<P> {
 
     #[inline]
     fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: Outcome) {
+        if self.writes.get(id).is_some_and(|write| write.has_short_ttl(ctx)) {
+            return self.give_up(ctx, id);
+        }
+
         let Some(write) = self.writes.close(id, ctx) else { return };
         if Some(from) == ctx.topology.me() {
             return self.succeed(write, outcome);
@@ -361,6 +380,10 @@ impl<P> Writes<P> {
             return self.attempt(ctx, id);
         };
 
+        if write.has_short_ttl(ctx) {
+            return self.give_up(ctx, id);
+        }
+
         let Some(write) = self.writes.close(id, ctx) else { return };
         ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
         self.end(write, WriteResult::Done(outcome));
@@ -397,7 +420,7 @@ impl<P> Writes<P> {
         self.retry_redirected(ctx, id);
     }
 
-    /// Repeats a write at level one with a stamp above the one that `from` has named.
+    /// Repeats a write that `from` has found too old: by its stamp at level one, or for its TTL.
     #[cold]
     fn on_outdated(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, stamp: Stamp) {
         ctx.shared.clock.observe(stamp);
@@ -407,6 +430,7 @@ impl<P> Writes<P> {
             return;
         }
 
+        allow_terms_at(write, UnixMillis(stamp.unix_ms()));
         write.stamp_rejected_by = Some(from);
         write.sent_to = None;
         write.redirect = Some(from);
@@ -564,6 +588,15 @@ impl<P> Writes<P> {
         if let WriteOp { key, mutations: Mutations::One(mutation), parent, .. } = write {
             self.ended.push_back(EndedWrite { key, mutation, parent, result });
         }
+    }
+}
+
+/// Advances the clock to the cas token of a large value, whose leader does not reject a late coordinator.
+#[cold]
+fn observe_token<P>(ctx: &Context<'_>, write: &WriteOp<P>, token: Stamp) {
+    let is_stamp = write.mutations.one().is_some_and(|mutation| chosen_token(mutation).is_none());
+    if is_stamp && is_plausible_stamp(ctx.cluster_time(), token) {
+        ctx.shared.clock.observe(token);
     }
 }
 

@@ -14,6 +14,8 @@ use memring_protocol::version::{Slot, Stamp};
 
 use super::short::ShortWrite;
 use crate::state::Shortfall;
+use crate::worker::runtime::context::Context;
+use crate::worker::runtime::late_clock::{TimeBase, sets_ttl};
 use crate::worker::runtime::purpose::WriteAttempt;
 
 /// How long a write is tried before it is given up as in doubt.
@@ -94,6 +96,8 @@ pub(crate) struct WriteOp<P> {
     pub(super) stamp_rejected_by: Option<Slot>,
     /// Set if the present attempt offers to store the entry on this node.
     pub(super) short_write: Option<ShortWrite>,
+    /// The time from which its TTLs count.
+    pub(super) time_base: TimeBase,
     pub(crate) deadline: Mono,
 }
 
@@ -135,6 +139,12 @@ impl<P> WriteOp<P> {
         WriteResult::Unmet(Shortfall { acknowledged: 0, needed: self.copies })
     }
 
+    /// Whether a TTL of this write has counted from a late time, so that a client must not rely on it.
+    #[inline]
+    pub(super) fn has_short_ttl(&self, ctx: &Context<'_>) -> bool {
+        ctx.was_late(self.time_base) && self.mutations.all().iter().any(sets_ttl)
+    }
+
     /// Whether an attempt before the present one may have been applied.
     #[inline]
     pub(super) fn may_have_run_before(&self) -> bool {
@@ -161,6 +171,11 @@ pub(crate) enum WriteResult {
     Done(MutationOutcome),
     /// Too few replicas have acknowledged the write, which may have been applied.
     Unmet(Shortfall),
+}
+
+impl WriteResult {
+    /// The result of a write that was sent to no replica.
+    pub(crate) const NOT_TRIED: Self = Self::Unmet(Shortfall { acknowledged: 0, needed: 1 });
 }
 
 /// Whether this is a set or delete at level one, which one replica does alone.
