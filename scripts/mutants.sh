@@ -492,6 +492,12 @@ mutant waiting_command_keeps_short_ttl paused_clocks/a_lock_that server/engine/s
 mutant ttl_from_late_time paused_clocks/a_node_that_knows server/engine/src/worker/runtime/late_clock.rs \
   'wall_clock.exptimes(self.ttl_start())' \
   'wall_clock.exptimes(self.cluster_time())'
+mutant ttls_outlast_unknown_downtime wrong_clocks/a_standalone_node_whose_clock server/engine/src/state/persistence/alone.rs \
+  'expiry != Expiry::NEVER' \
+  '(expiry == Expiry::PAST)'
+mutant flushes_outlast_unknown_downtime wrong_clocks/a_standalone_node_whose_clock server/engine/src/state/persistence/alone.rs \
+  'stop.flush.pending.filter(|(_, at)| *at > stop.at)' \
+  'stop.flush.pending.filter(|_| false)'
 mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
   'clock.start(base, effects);' \
   'let _ = base; clock.start(clock.wall_base(), effects);'

@@ -146,14 +146,17 @@ fn a_standalone_node_keeps_its_items_only_while_its_clock_is_near_their_stop() -
         let mut node = hosts.node("n1", option, suffix);
 
         let before_2025 = -10 * YEAR_S;
-        let starts = [(0, LOCKS), (-10 * MINUTE_S, 0), (before_2025, LOCKS), (before_2025 + MINUTE_S, 0)];
+        let starts = [(0, LOCKS), (-10 * MINUTE_S, LOCKS), (before_2025, LOCKS), (before_2025 + MINUTE_S, 0)];
         for (error_s, free) in starts.into_iter().chain([(before_2025 + 5 * MINUTE_S, LOCKS)]) {
             hosts.set_errors(&["n1"], error_s)?;
             node.start()?;
             node.wait_until(|node| node.check_healthy(1))?;
 
             assert_eq!(take_locks(&node), free, "{option}, with a clock that is off by {error_s} s");
-            assert_eq!(notes(&node).contains("a clock is or was wrong"), error_s == before_2025);
+            assert_eq!(
+                notes(&node).contains("a clock is or was wrong"),
+                [-10 * MINUTE_S, before_2025].contains(&error_s)
+            );
             node.stop()?;
         }
     }

@@ -192,15 +192,34 @@ fn the_age_of_a_file_is_judged_by_the_clocks_of_most_nodes() {
 }
 
 #[test]
-fn a_standalone_node_never_serves_at_a_time_before_its_stop() {
-    for (error_ms, kept) in [(-10 * MINUTE_MS, LOCKS), (-20 * MINUTE_MS, 0)] {
+fn a_standalone_node_whose_clock_is_behind_its_stop_keeps_only_items_without_a_ttl() {
+    for (error_ms, is_kept) in [(-10 * MINUTE_MS, true), (-30 * MINUTE_MS, false)] {
         let mut cluster = standalone(0);
         take_locks(&mut cluster);
-        restart_all(&mut cluster, error_ms);
-        assert_eq!((locks_on(&cluster, 0), losses(&cluster, 0, LossCause::Clock)), (kept, u64::from(kept == 0)));
+        cluster.set(0, "page", "v");
 
-        cluster.run_for(seconds(240));
-        assert_eq!(locks_on(&cluster, 0), 0, "the locks outlive their four minutes");
+        // The locks expire while the node is down.
+        stop(&mut cluster, &[0]);
+        cluster.run_for(seconds(300));
+        start_all(&mut cluster, error_ms);
+        assert_eq!((locks_on(&cluster, 0), losses(&cluster, 0, LossCause::Clock)), (0, 1));
+
+        step_clocks(&mut cluster, 0);
+        assert_eq!((locks_on(&cluster, 0), cluster.holds(0, "page")), (0, is_kept));
+    }
+}
+
+#[test]
+fn a_standalone_node_whose_clock_is_behind_its_stop_drops_what_a_flush_may_have_removed() {
+    for flush in ["flush_all 60", "flush_over 60"] {
+        let mut cluster = standalone(0);
+        (0..LOCKS).for_each(|lock| cluster.set(0, &format!("lock:{lock}"), "v"));
+        assert_eq!(cluster.call(0, flush), Some(Response::Ok));
+
+        stop(&mut cluster, &[0]);
+        cluster.run_for(seconds(300));
+        start_all(&mut cluster, -10 * MINUTE_MS);
+        assert_eq!(locks_on(&cluster, 0), 0, "{flush}");
     }
 }
 

@@ -22,6 +22,9 @@ pub const CATCH_UP_MAX_MS: u64 = 10_000;
 /// How much later than in the old ring saved items may expire in a new one, in milliseconds.
 const EXPIRY_DELAY_MAX_MS: i64 = 1000;
 
+/// How far a right clock can be behind a stop, in milliseconds: a node ignores small changes of its wall clock.
+const STOP_ERROR_MAX_MS: u64 = 1000;
+
 /// When a node has saved its items.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StopTime {
@@ -93,6 +96,11 @@ impl StopTime {
     pub fn check_standalone(self, wall: UnixMillis, age_max: Option<Duration>) -> Result<(), StopTimeError> {
         self.check_age(wall, age_max)?;
         check_not_ahead(self.wall(), wall, CLOCKS_BEHIND_MAX_MS)
+    }
+
+    /// Whether a wall clock is behind the stop. It is or was wrong then, so the downtime may have had any length.
+    pub fn hides_downtime(self, wall: UnixMillis) -> bool {
+        check_not_ahead(self.wall(), wall, STOP_ERROR_MAX_MS).is_err()
     }
 
     /// Checks the stop against the first ring that the node has found.

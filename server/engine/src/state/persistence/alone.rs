@@ -3,6 +3,11 @@
 //! The files have all times by the wall clock, but stamps in the time of the old ring. The two differ if the clock was
 //! corrected while the node ran. So the loader converts both to the time of the new ring: it moves dates before 2025 to
 //! where rings begin, and lowers the stamps that are later than the stop. A delayed flush would miss those.
+//!
+//! If the clock is behind the stop, nothing shows how long the node was down. The loader then drops every item that time alone
+//! would have removed: by its TTL, or by a flush that was still to come.
+
+use std::sync::Once;
 
 use bytes::Bytes;
 pub(crate) use memring_cluster::stop_time::StopTimeError;
@@ -51,6 +56,39 @@ pub struct ItemLoader<'a> {
     stamp_max: Stamp,
     /// The time by which items have expired. With `--join` it is the stop, because this machine's clock may be wrong.
     now: UnixMillis,
+    /// Set if the clock is behind the stop.
+    unknown_downtime: Option<UnknownDowntime>,
+}
+
+/// Decides which items may have ended during a downtime of any length.
+struct UnknownDowntime {
+    /// How far the clock is behind the stop, in seconds.
+    behind_s: u64,
+    /// The prefixes of the delayed flushes. That of all keys is empty.
+    delayed_prefixes: Vec<Bytes>,
+    /// The stamp of the paced flush, as the file has it.
+    paced: Stamp,
+    report: Once,
+}
+
+impl UnknownDowntime {
+    fn new(stop: AloneStop, delayed: Option<&PrefixTable>, wall: UnixMillis) -> Self {
+        let of_all_keys = stop.flush.pending.filter(|(_, at)| *at > stop.at).map(|_| Bytes::new());
+        let of_prefixes = delayed.iter().flat_map(|table| table.delayed()).map(|(prefix, ..)| prefix.clone());
+
+        Self {
+            behind_s: stop.at.0.saturating_sub(wall.0) / 1000,
+            delayed_prefixes: of_all_keys.into_iter().chain(of_prefixes).collect(),
+            paced: stop.flush.running(stop.at).map_or(Stamp::ZERO, |paced| paced.stamp),
+            report: Once::new(),
+        }
+    }
+
+    fn may_have_ended(&self, key: &[u8], stamp: Stamp, expiry: Expiry) -> bool {
+        expiry != Expiry::NEVER
+            || stamp <= self.paced
+            || self.delayed_prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
 }
 
 impl<'a> ItemLoader<'a> {
@@ -66,6 +104,7 @@ impl<'a> ItemLoader<'a> {
             shift: WallOffset(time.lead_ms() as i64),
             stamp_max: Stamp::end_of(time.at.0),
             now: if is_joining { time.at } else { new_ring_time(wall, [time.lead_ms()], &[time.at]) },
+            unknown_downtime: time.hides_downtime(wall).then(|| UnknownDowntime::new(stop, delayed, wall)),
         };
         if !is_joining {
             loader.restore_flush(stop.flush, stop.at);
@@ -112,7 +151,7 @@ impl<'a> ItemLoader<'a> {
 
         for Stub { key, version, item, at } in stubs.into_iter().filter(|stub| self.accepts(stub.version)) {
             let Ok(key) = KeyRef::new(&key) else { continue };
-            let item = Item { expiry: self.convert_expiry(item.expiry), ..item };
+            let item = Item { expiry: self.restore_expiry(key, version.stamp, item.expiry), ..item };
             if item.expiry.is_past(self.now) {
                 continue;
             }
@@ -124,12 +163,12 @@ impl<'a> ItemLoader<'a> {
 
     /// Stores the items that have not expired, and empties the list.
     fn inherit(&self, items: &mut Vec<InheritedItem<'_>>) -> RestoreStats {
-        for InheritedItem { entry, access, .. } in items.iter_mut() {
+        for InheritedItem { key, entry, access } in items.iter_mut() {
+            if let BodyRef::Item(item) = &mut entry.body {
+                item.expiry = self.restore_expiry(*key, entry.version.stamp, item.expiry);
+            }
             entry.version = self.convert_version(entry.version);
             access.accessed_s = self.shift.to_wall_second(access.accessed_s);
-            if let BodyRef::Item(item) = &mut entry.body {
-                item.expiry = self.convert_expiry(item.expiry);
-            }
         }
 
         let count = items.len() as u64;
@@ -178,8 +217,23 @@ impl<'a> ItemLoader<'a> {
         self.shift.to_wall(time)
     }
 
-    fn convert_expiry(&self, expiry: Expiry) -> Expiry {
-        expiry.on_wall(self.shift)
+    /// Converts an item's expiry to the new ring's time, or makes it past if the item may have ended.
+    #[inline]
+    fn restore_expiry(&self, key: KeyRef<'_>, stamp: Stamp, expiry: Expiry) -> Expiry {
+        let is_doubtful = |downtime: &&UnknownDowntime| downtime.may_have_ended(key.as_bytes(), stamp, expiry);
+        let Some(downtime) = self.unknown_downtime.as_ref().filter(is_doubtful) else {
+            return expiry.on_wall(self.shift);
+        };
+
+        downtime.report.call_once(|| {
+            let message = format!(
+                "dropping the saved items that have a TTL or await a flush: a clock is or was wrong, the time is now {} s before \
+                 the stop",
+                downtime.behind_s
+            );
+            self.shared.losses.report(LossCause::Clock, message);
+        });
+        Expiry::PAST
     }
 
     fn convert_version(&self, version: Version) -> Version {

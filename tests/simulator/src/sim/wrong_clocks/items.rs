@@ -43,6 +43,11 @@ impl Items {
         self.flush_at_ms = None;
     }
 
+    /// Expects the items to be gone that have a TTL or await a flush.
+    pub(super) fn expect_only_endless(&mut self) {
+        self.ends_ms.values_mut().filter(|end_ms| **end_ms != i64::MAX).for_each(|end_ms| *end_ms = 0);
+    }
+
     pub(super) fn len(&self) -> usize {
         self.ends_ms.len()
     }

@@ -56,6 +56,9 @@ const TTLS_S: [i64; 12] = [0, 1, 1, 2, 2, 4, 60, 60, 240, 240, 3600, 20 * 86_400
 const EARLY_COMMANDS: [&str; 6] =
     ["lru_crawler crawl all", "stats", "stats items", "stats cachedump 1 0", "get item-6", "me item-8"];
 
+/// How the report begins of a node that has kept only its items without an end.
+const TTLS_DROPPED: &str = "dropping the saved items that have a TTL";
+
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 const YEAR_MS: i64 = 365 * DAY_MS;
@@ -387,6 +390,7 @@ impl ClockRun {
 
                 let true_downtime_ms = self.cluster.true_time().0 as i64 - stopped_ms;
                 self.items.add_downtime(now.cluster_ms - stop.cluster_ms - true_downtime_ms);
+                self.expect_ttls(stop.wall_ms - wall_ms)?;
             }
             Outcome::Dropped(cause) => {
                 let is_old = cause == LossCause::TooOld;
@@ -397,12 +401,27 @@ impl ClockRun {
         expectation::check_new_time((outcome == Outcome::Kept).then_some(stop), now)
     }
 
+    /// A node that is alone drops the items that may have ended if its clock is over a second behind its stop.
+    fn expect_ttls(&mut self, behind_ms: i64) -> Result<(), String> {
+        let is_alone = self.deployment != Deployment::Ring;
+        let has_dropped = self.losses(0).iter().any(|loss| loss.starts_with(TTLS_DROPPED));
+        if has_dropped && !(is_alone && behind_ms > 0) {
+            return Err(format!("items with a TTL were dropped by a clock that is {behind_ms} ms behind"));
+        }
+
+        if has_dropped || (is_alone && behind_ms > 2000) {
+            self.items.expect_only_endless();
+        }
+        Ok(())
+    }
+
     /// What the nodes say about their saved items after a restart of all.
     fn outcome(&self) -> Result<Outcome, String> {
         let shared = || self.nodes.iter().filter_map(|node| self.cluster.shared(*node));
         let is_named = |cause: &LossCause| shared().any(|shared| shared.losses.count(*cause) > 0);
 
         match [LossCause::Clock, LossCause::TooOld].into_iter().find(is_named) {
+            Some(_) if matches!(&self.losses(0)[..], [loss] if loss.starts_with(TTLS_DROPPED)) => Ok(Outcome::Kept),
             Some(cause) => Ok(Outcome::Dropped(cause)),
             None if self.nodes.iter().all(|node| self.losses(*node).is_empty()) => Ok(Outcome::Kept),
             None => Err(format!("a loss does not name the time: {:?}", self.losses(0))),
