@@ -498,6 +498,15 @@ mutant ttls_outlast_unknown_downtime wrong_clocks/a_standalone_node_whose_clock 
 mutant flushes_outlast_unknown_downtime wrong_clocks/a_standalone_node_whose_clock server/engine/src/state/persistence/alone.rs \
   'stop.flush.pending.filter(|(_, at)| *at > stop.at)' \
   'stop.flush.pending.filter(|_| false)'
+mutant outdated_disk_trusted cli:disks/a_standalone_node_serves_nothing server/engine/src/disk/last_run.rs \
+  'LastUse::Closed(other) if other.run == self.run => !self.has_lost_files(disks),' \
+  'LastUse::Closed(_) if true => true,'
+mutant disk_outlasts_crash cli:disks/a_standalone_node_serves_nothing server/engine/src/disk/last_run.rs \
+  'LastSnapshot::Missing => true,' \
+  'LastSnapshot::Missing => false,'
+mutant disk_outlasts_snapshot cli:disks/a_standalone_node_serves_nothing server/engine/src/disk/last_run.rs \
+  'closed.snapshot != id,' \
+  'id == 0,'
 mutant own_clock_kept clocks/an_expiry_comes server/engine/src/control/clocks.rs \
   'clock.start(base, effects);' \
   'let _ = base; clock.start(clock.wall_base(), effects);'

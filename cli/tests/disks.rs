@@ -1,8 +1,9 @@
-//! A real node whose disk file cannot be written.
+//! A real standalone node whose disk files cannot be written, or miss one of its runs.
 
+use std::path::Path;
 use std::process::Command;
 
-use crate::real::{capture, eventually, memring, start_node};
+use crate::real::{Node, capture, eventually, memring, start_node};
 
 #[test]
 fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
@@ -29,4 +30,62 @@ fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
     eventually("the value is back", || {
         capture(&mut memring(&["get", "k", "--server", &node.address])).1.contains(&value).then_some(())
     });
+}
+
+const KEYS: usize = 1200;
+
+/// Starts a node with these files of the folder as its disks, and optionally with a data directory there.
+fn start_with(folder: &Path, disks: &[&str], has_data_dir: bool) -> Node {
+    let path = |name: &str| folder.join(name).display().to_string();
+    let disks: Vec<String> = disks.iter().map(|name| path(name) + ":64m").collect();
+    let (disks, data_dir) = (disks.join(","), path("data"));
+
+    let mut arguments = vec!["--replicas", "1", "--name", "n1", "--threads", "1", "--memory-limit", "8"];
+    arguments.extend((!disks.is_empty()).then_some(["--disk", &disks]).into_iter().flatten());
+    arguments.extend(has_data_dir.then_some(["--data-dir", &data_dir]).into_iter().flatten());
+
+    let mut node = start_node(&arguments);
+    node.wait_until(|node| node.check_healthy(1)).expect("it serves");
+    node
+}
+
+/// Stores more than fits in memory.
+fn store(node: &Node, prefix: &str) {
+    let mut client = node.client();
+    (0..KEYS).for_each(|key| client.set(&format!("{prefix}-{key}"), 0, &"x".repeat(8000)));
+}
+
+fn count(node: &Node, prefix: &str) -> usize {
+    let mut client = node.client();
+    (0..KEYS).filter(|key| client.request(&format!("mg {prefix}-{key}\r\n")) == "HD\r\n").count()
+}
+
+#[test]
+fn a_standalone_node_serves_nothing_from_a_disk_that_has_missed_a_run() {
+    let cases: [(&[&str], &[&str], bool); 2] = [(&["one", "two"], &["one"], false), (&["one"], &[], true)];
+
+    for ((all, between, has_data_dir), crashes) in cases.into_iter().flat_map(|case| [(case, false), (case, true)]) {
+        let folder = tempfile::tempdir().expect("a folder");
+        let mut node = start_with(folder.path(), all, has_data_dir);
+        store(&node, "old");
+        let stored = count(&node, "old");
+        assert!(node.stop().expect("it ends").success());
+
+        let mut node = start_with(folder.path(), all, has_data_dir);
+        assert!(count(&node, "old") >= stored.min(KEYS * 9 / 10), "the files of the last run are used");
+        assert!(node.stop().expect("it ends").success());
+
+        let mut node = start_with(folder.path(), between, has_data_dir);
+        let mut client = node.client();
+        (0..KEYS).for_each(|key| drop(client.request(&format!("delete old-{key}\r\n"))));
+        store(&node, "new");
+        if crashes {
+            node.kill();
+        } else {
+            assert!(node.stop().expect("it ends").success());
+        }
+
+        let node = start_with(folder.path(), all, has_data_dir);
+        assert_eq!((count(&node, "old"), count(&node, "new") == 0), (0, crashes), "{all:?}, then {between:?}");
+    }
 }

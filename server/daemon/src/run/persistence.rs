@@ -103,7 +103,9 @@ impl Process {
 
         // Disks come first: the snapshot names values on them, and a stop after it is read would lose it.
         if let Some(disks) = &self.context.disks
-            && !disks.restore(&self.restore_progress, self.job_runner(signals)).await?
+            && !disks
+                .restore(dir.map(SnapshotFile::in_data_dir), &self.restore_progress, self.job_runner(signals))
+                .await?
         {
             return Ok(false);
         }

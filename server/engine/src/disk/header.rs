@@ -4,14 +4,15 @@
 //! "memring values" 14 bytes, version u16, owner u32 (crc32 of cluster and node name), segment bytes u32,
 //! crc32 u32 of all other bytes, closed (codec: an option of run, unix milliseconds, flushes),
 //! snapshot (codec: u64; 0: none), delayed prefix flushes (codec: bytes of an exported table; empty: none),
-//! zeros up to 512 bytes
+//! files (codec: u16; 0: unknown), zeros up to 512 bytes
 //! ```
 //!
 //! All numbers are little-endian. Footers do not depend on the header, so a member of a ring loses no value if it is
 //! damaged.
 //!
-//! `snapshot` identifies the snapshot that the last run wrote beside the file. Earlier releases ignore the field and
-//! write it as 0, so a snapshot is not used after any other run. They also ignore the prefix flushes.
+//! `snapshot` identifies the snapshot that the last run wrote. Earlier releases ignore the field and write it as 0, so a
+//! snapshot beside the file is not used after any other run. They also ignore the prefix flushes. With `closed`, `files` is the
+//! number of files that the run has used. Releases up to 0.6.0 ignore it, and write both it and `snapshot` as 0 there.
 
 use bytes::BufMut;
 use memring_protocol::codec;
@@ -38,6 +39,8 @@ const CLOSED_AT: usize = 28;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CleanShutdown {
     pub(super) run: u64,
+    /// How many files the run has used, or 0 if that is unknown.
+    pub(super) files: u16,
     pub(super) stop: AloneStop,
 }
 
@@ -45,7 +48,7 @@ pub(super) struct CleanShutdown {
 #[derive(Clone)]
 pub(super) struct RunRecord {
     pub(super) closed: Option<CleanShutdown>,
-    /// The id of the snapshot beside the file, or 0.
+    /// The id of the run's snapshot, or 0.
     pub(super) snapshot: u64,
     /// With `closed`: the prefix flushes that were still to happen, by the wall clock.
     pub(super) delayed: Option<PrefixTable>,
@@ -73,6 +76,8 @@ pub(super) enum HeaderError {
     Time(StopTimeError),
     #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
     PendingFlush,
+    #[error("the node may have run without it since it was closed")]
+    Outdated,
 }
 
 impl HeaderError {
@@ -83,8 +88,14 @@ impl HeaderError {
             Self::Damaged => LossCause::Damaged,
             Self::Time(error) => LossCause::from(*error),
             Self::PendingFlush => LossCause::PendingFlush,
+            Self::Outdated => LossCause::Outdated,
         }
     }
+}
+
+/// Whether no run has used the file with this header.
+pub(super) fn is_new(header: &[u8]) -> bool {
+    header.iter().all(|byte| *byte == 0)
 }
 
 /// The constant start of the header: format, owner and segment size.
@@ -109,8 +120,10 @@ impl FileIdentity {
         let closed = record.closed.map(|closed| (closed.run, closed.stop.at, closed.stop.flush));
         let delayed = record.delayed.as_ref().map(PrefixTable::export).unwrap_or_default();
 
+        let files = record.closed.map_or(0, |closed| closed.files);
+
         let mut rest = Vec::new();
-        codec::encode(&(closed, record.snapshot, delayed), &mut rest).ok()?;
+        codec::encode(&(closed, record.snapshot, delayed, files), &mut rest).ok()?;
         if rest.len() > BYTES - CLOSED_AT {
             return None;
         }
@@ -121,8 +134,7 @@ impl FileIdentity {
 
     /// Decodes a header of [`BYTES`].
     pub(super) fn decode_header(&self, header: &[u8]) -> Result<RunRecord, HeaderError> {
-        let is_new_file = header.iter().all(|byte| *byte == 0);
-        if is_new_file {
+        if is_new(header) {
             return Ok(RunRecord::NONE);
         }
 
@@ -145,7 +157,9 @@ impl FileIdentity {
 
         let (closed, snapshot, delayed): (Option<_>, u64, Vec<u8>) =
             codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)?;
-        let closed = closed.map(|(run, at, flush)| CleanShutdown { run, stop: AloneStop { at, flush } });
+        // The prefix flushes of an earlier release may fill the header.
+        let files = if rest.is_empty() { 0 } else { codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)? };
+        let closed = closed.map(|(run, at, flush)| CleanShutdown { run, files, stop: AloneStop { at, flush } });
         let delayed = (!delayed.is_empty()).then(|| PrefixTable::import(&delayed));
         Ok(RunRecord { closed, snapshot, delayed: delayed.transpose().map_err(|_| HeaderError::Damaged)? })
     }

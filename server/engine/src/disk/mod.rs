@@ -8,15 +8,18 @@
 //! - `writer`: writes values and footers, and handles failures
 //! - `cleaner`: the writer's regular work, which frees segments
 //! - `startup`, `shutdown`, `header`: the start and the graceful shutdown of a run, and their record in the file
+//! - `last_run`: which files of a standalone node are those of its last run
 
 mod cleaner;
 mod file;
 mod header;
+mod last_run;
 mod shutdown;
 mod startup;
 mod writer;
 
 pub use self::file::{DiskFile, read};
 pub use self::header::MAGIC as FILE_MAGIC;
+pub use self::last_run::{ClosedBy, LastSnapshot, LastUse};
 pub use self::startup::DiskScan;
 pub use self::writer::DiskWriter;

@@ -15,8 +15,9 @@ use super::writer::DiskWriter;
 use crate::state::alone::AloneStop;
 
 impl DiskWriter {
-    /// Records, at a graceful shutdown, which snapshot this run wrote beside the file. Any later run erases the record.
-    pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
+    /// Records, at a graceful shutdown, which snapshot this run wrote. Any later run erases the record.
+    pub fn record_snapshot(&mut self, snapshot: u64) -> io::Result<()> {
+        self.snapshot = snapshot;
         self.write_header(&RunRecord { snapshot, ..RunRecord::NONE })
     }
 
@@ -68,9 +69,17 @@ impl DiskWriter {
     /// Lets the next run trust the footers that this run rewrites.
     fn record_stop(&self, at: UnixMillis) -> io::Result<()> {
         let persistence = self.shared.persistence();
-        let closed = CleanShutdown { run: self.run_id(), stop: AloneStop { at, flush: persistence.flush_state() } };
+        let closed = CleanShutdown {
+            run: self.run_id(),
+            files: self.shared.lifecycle.disk_files(),
+            stop: AloneStop { at, flush: persistence.flush_state() },
+        };
 
-        self.write_header(&RunRecord { closed: Some(closed), snapshot: 0, delayed: persistence.delayed_prefix_table() })
+        self.write_header(&RunRecord {
+            closed: Some(closed),
+            snapshot: self.snapshot,
+            delayed: persistence.delayed_prefix_table(),
+        })
     }
 
     /// Never 0, which means "not closed" in a footer.

@@ -1,8 +1,12 @@
 //! Finds the values on a disk when a node starts, by the [footer](memring_store::disk::footer) of each segment.
 //!
 //! The footers are *trusted* if the last run was alone and has recorded its stop in the header, because no key can have
-//! changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery receives exactly its
+//! changed meanwhile. The node's other files must not show a later run (`last_run.rs`).
+//!
+//! In all other cases the values are *unverified*: one is used only if recovery receives exactly its
 //! version from another replica, or if the member's snapshot lists it.
+
+use std::io;
 
 use memring_cluster::now::Mono;
 use memring_protocol::entry::UnixMillis;
@@ -10,6 +14,7 @@ use memring_store::disk::WriteStream;
 use memring_store::disk::footer::{END_BYTES, decode_label};
 
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
+use super::last_run::{ClosedBy, LastUse};
 use super::writer::{DiskWriter, Footer};
 use crate::state::LossCause;
 use crate::state::alone::ItemLoader;
@@ -46,6 +51,27 @@ struct TrustedRun<'a> {
 }
 
 impl DiskWriter {
+    /// Reads which run has last used the file. [`DiskWriter::open`] erases that.
+    pub fn last_use(&self) -> io::Result<LastUse> {
+        let header = self.read(0, header::BYTES)?;
+        if header::is_new(&header) {
+            return Ok(LastUse::Never);
+        }
+
+        Ok(match self.identity.decode_header(&header) {
+            Ok(RunRecord { closed: Some(CleanShutdown { run, files, stop }), snapshot, .. }) => {
+                LastUse::Closed(ClosedBy { run, at_ms: stop.at.0, files, snapshot })
+            }
+            Ok(_) | Err(HeaderError::Damaged) => LastUse::Unknown,
+            Err(_) => LastUse::Never,
+        })
+    }
+
+    /// Makes [`DiskWriter::open`] distrust the stop in the header, because the node may have run since.
+    pub fn set_outdated(&mut self) {
+        self.is_outdated = true;
+    }
+
     /// Reads the footers back, before the node has a ring. `wall` is this machine's clock. `keep_going` receives the
     /// completed and the total steps. If it returns false, the result is `None` and the file stays valid for the next
     /// run.
@@ -53,11 +79,13 @@ impl DiskWriter {
         let last_run = self.read_header(wall);
 
         let is_marked_in_use = self.begin_run(now);
-        if !is_marked_in_use && last_run.closed.is_some() {
+        if is_marked_in_use {
+            self.shared.lifecycle.note_disk_file();
+        } else if last_run.closed.is_some() || self.is_outdated {
             return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
         }
 
-        let trusted = last_run.closed.map(|CleanShutdown { run, stop }| TrustedRun {
+        let trusted = last_run.closed.map(|CleanShutdown { run, stop, .. }| TrustedRun {
             run,
             loader: ItemLoader::new(&self.shared, stop, last_run.delayed.as_ref(), wall),
         });
@@ -179,6 +207,9 @@ impl DiskWriter {
         let settings = self.shared.settings();
         let last_run = self.identity.decode_header(header)?;
 
+        if self.is_outdated {
+            return Err(HeaderError::Outdated);
+        }
         if let Some(closed) = last_run.closed {
             closed.stop.check(settings, wall).map_err(HeaderError::Time)?;
         }

@@ -33,6 +33,10 @@ pub struct DiskWriter {
     pub(super) identity: FileIdentity,
     /// The footer state of each segment written by this run, by segment number.
     pub(super) chains: BTreeMap<u64, FooterChain>,
+    /// Whether the node may have run without the file since it was closed.
+    pub(super) is_outdated: bool,
+    /// The id of the snapshot that this run has written, or 0.
+    pub(super) snapshot: u64,
     /// When to retry, while writes are failing.
     retry_at: Option<Mono>,
     /// When to use all regions again, after the file system was full.
@@ -53,7 +57,18 @@ impl DiskWriter {
     /// Creates a writer. The disk accepts no value before [`DiskWriter::open`].
     pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
         let identity = FileIdentity::new(shared.settings(), tier.config().segment_bytes);
-        Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None, full_from: None }
+        Self {
+            shared,
+            tier,
+            file,
+            identity,
+            chains: BTreeMap::new(),
+            is_outdated: false,
+            snapshot: 0,
+            retry_at: None,
+            grow_at: None,
+            full_from: None,
+        }
     }
 
     /// Writes all pending values. Returns false if the disk is failing.

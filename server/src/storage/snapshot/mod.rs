@@ -39,6 +39,7 @@ use std::time::Duration;
 
 use memring_cluster::now::Mono;
 use memring_config::DataDir;
+use memring_engine::disk::LastSnapshot;
 use memring_engine::state::Shared;
 pub use memring_engine::state::header::MAGIC;
 use memring_engine::state::saved::SavedCopies;
@@ -83,8 +84,8 @@ enum SnapshotLocation {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotContent {
     Nothing,
-    /// The items of a ring's only member.
-    Items,
+    /// The items of a ring's only member, in the snapshot with this id.
+    Items(u64),
     /// The copies of any other member, in the snapshot with this id.
     Copies(u64),
 }
@@ -179,10 +180,23 @@ impl SnapshotFile {
 
         if let (Some(stopped_at), SnapshotLocation::InDataDir { .. }) = (stopped_at, self.location) {
             runner.save(move |job| write::write_items(&path, &shared, stopped_at, job, deadline)).await;
-            SnapshotContent::Items
+            SnapshotContent::Items(stopped_at.0)
         } else {
             runner.save(move |_| drop(std::fs::remove_file(path))).await;
             SnapshotContent::Nothing
+        }
+    }
+
+    /// Reads what a data directory shows of the last run.
+    pub(super) fn last_snapshot(&self) -> LastSnapshot {
+        if !matches!(self.location, SnapshotLocation::InDataDir { was_used: true }) {
+            return LastSnapshot::Unknown;
+        }
+
+        match File::open(&self.path) {
+            Ok(file) => read::read_header(&file).map_or(LastSnapshot::Unknown, |head| LastSnapshot::Saved(head.id())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => LastSnapshot::Missing,
+            Err(_) => LastSnapshot::Unknown,
         }
     }
 

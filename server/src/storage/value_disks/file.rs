@@ -15,7 +15,7 @@ use crate::runtime::steps::{self, Work};
 pub(super) struct ValueFile {
     name: String,
     /// The file, or why it could not be opened. All operations then fail, and are counted as failures.
-    file: Result<File, String>,
+    file: io::Result<File>,
     /// The file, if it could be opened only for reading. Its header shows whether the node may run without writing to
     /// it.
     read_only: Option<File>,
@@ -35,11 +35,15 @@ impl ValueFile {
             return Err(format!("cannot use the disk file {name}: {error}"));
         }
         let read_only = if file.is_err() { open_read_only(path) } else { None };
-        Ok(Self { name, file: file.map_err(|error| error.to_string()), read_only })
+        Ok(Self { name, file, read_only })
     }
 
     fn file(&self) -> io::Result<&File> {
-        self.file.as_ref().map_err(|why| io::Error::other(why.clone()))
+        // Only the fault of a device keeps its code. A full file system would make the writer wait for space.
+        self.file.as_ref().map_err(|error| match Errno::from_io_error(error) {
+            Some(Errno::IO) => Errno::IO.into(),
+            _ => io::Error::other(error.to_string()),
+        })
     }
 }
 

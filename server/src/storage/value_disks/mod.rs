@@ -50,6 +50,8 @@ struct Disk {
     is_stopping: AtomicBool,
     /// The file could not be marked as in use, so a later run would trust its outdated values. The node must not serve.
     stays_closed: AtomicBool,
+    /// The header could not be read because the device fails, so the file may be closed.
+    has_io_error: AtomicBool,
     /// The id of the snapshot of in-memory items that the last run has written beside this file, or 0.
     snapshot: AtomicU64,
 }
@@ -58,6 +60,8 @@ pub struct ValueDisks {
     disks: Vec<Arc<Disk>>,
     inboxes: Arc<[ReadInbox]>,
     clock: Clock,
+    /// Whether the node has no `--join`, so that only its own files know of its runs.
+    is_standalone: bool,
 }
 
 impl ValueDisks {
@@ -72,7 +76,7 @@ impl ValueDisks {
             config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.engine.disk_value_bytes_min)).collect();
         // The last one is the control thread's.
         let inboxes = (0..=shared.settings().workers).map(|_| ReadInbox::default()).collect();
-        let mut all = Self { disks: Vec::new(), inboxes, clock };
+        let mut all = Self { disks: Vec::new(), inboxes, clock, is_standalone: !shared.settings().joining };
         for (number, tier) in shared.store.disk_values().use_disks(&configs).into_iter().enumerate() {
             let file =
                 ValueFile::open(&config.disks[number].path, configs[number].file_bytes(), config.disks_may_fail)?;
@@ -98,6 +102,7 @@ impl ValueDisks {
             inboxes: Arc::clone(&self.inboxes),
             is_stopping: AtomicBool::new(false),
             stays_closed: AtomicBool::new(false),
+            has_io_error: AtomicBool::new(false),
             snapshot: AtomicU64::new(0),
         });
         self.disks.push(Arc::clone(&disk));

@@ -11,14 +11,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_cluster::now::Mono;
-use memring_engine::disk::DiskScan;
+use memring_engine::disk::{DiskScan, DiskWriter, LastSnapshot, LastUse};
+use rustix::io::Errno;
 
 use super::{Disk, ValueDisks};
 use crate::runtime::clock::Clock;
 use crate::runtime::steps::{self, ThreadKind, Work};
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
-use crate::storage::snapshot::SnapshotContent;
+use crate::storage::snapshot::{SnapshotContent, SnapshotFile};
 
 /// How long values wait at most to be batched with others. A crash loses the writes of this interval.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,10 +29,23 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
-    /// Restores the values in the files, and starts the writer threads. Returns false if the node must stop instead.
-    pub async fn restore(&self, progress: &RestoreProgress, mut runner: JobRunner<'_>) -> Result<bool, String> {
+    /// Restores the values in the files, and starts the writer threads. `snapshot` is that of the data directory. Returns false
+    /// if the node must stop instead.
+    pub async fn restore(
+        &self,
+        snapshot: Option<SnapshotFile>,
+        progress: &RestoreProgress,
+        mut runner: JobRunner<'_>,
+    ) -> Result<bool, String> {
+        let needs_a_disk = snapshot.is_none() && self.is_standalone;
+        let (disks, open) = (self.disks.clone(), self.on_each(Disk::open));
+        let restore = move |job: &FileJob| {
+            mark_outdated(&disks, snapshot.map_or(LastSnapshot::Unknown, |file| file.last_snapshot()));
+            open(job);
+        };
+
         let no_thread = |error| format!("cannot start a thread: {error}");
-        if !runner.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
+        if !runner.restore(progress, restore).await.map_err(no_thread)? {
             return Ok(false);
         }
 
@@ -40,6 +54,14 @@ impl ValueDisks {
                 "cannot mark the disk file {} as in use, so a later start would serve its outdated values; make the file writable \
                  or delete it",
                 disk.file.name()
+            ));
+        }
+
+        if needs_a_disk && self.disks.iter().all(|disk| disk.has_io_error.load(Ordering::Relaxed)) {
+            return Err(format!(
+                "cannot read the disk file {}, so a later start could serve its outdated values; repair the disk, or start with \
+                 --data-dir",
+                self.disks[0].file.name()
             ));
         }
 
@@ -75,6 +97,19 @@ impl ValueDisks {
     }
 }
 
+/// Compares the headers, and tells the writers of the files that the node may have run without.
+fn mark_outdated(disks: &[Arc<Disk>], snapshot: LastSnapshot) {
+    let last_uses: Vec<LastUse> = disks.iter().map(|disk| disk.last_use()).collect();
+
+    for (disk, last_use) in disks.iter().zip(&last_uses) {
+        if last_use.is_outdated(&last_uses, snapshot)
+            && let Some(writer) = disk.writer.lock().as_mut()
+        {
+            writer.set_outdated();
+        }
+    }
+}
+
 fn run_on_each(disks: &[Arc<Disk>], job: &FileJob, work: impl Fn(&Disk, &FileJob) + Sync) {
     let next = AtomicUsize::new(0);
     threads::run_parallel("disk", disks.len() as u16, || {
@@ -85,6 +120,14 @@ fn run_on_each(disks: &[Arc<Disk>], job: &FileJob, work: impl Fn(&Disk, &FileJob
 }
 
 impl Disk {
+    fn last_use(&self) -> LastUse {
+        let last_use = self.writer.lock().as_ref().map_or(Ok(LastUse::Unknown), DiskWriter::last_use);
+        last_use.unwrap_or_else(|error| {
+            self.has_io_error.store(Errno::from_io_error(&error) == Some(Errno::IO), Ordering::Relaxed);
+            LastUse::Unknown
+        })
+    }
+
     fn open(&self, job: &FileJob) {
         let stage = Stage { job, percent: 0..100, deadline: None };
         let mut writer = self.writer.lock();
@@ -131,8 +174,7 @@ impl Disk {
 
         match snapshot_content {
             SnapshotContent::Nothing => writer.write_out(clock.now(), |done, total| writing.report(done, total)),
-            SnapshotContent::Items => {}
-            SnapshotContent::Copies(snapshot) => {
+            SnapshotContent::Items(snapshot) | SnapshotContent::Copies(snapshot) => {
                 if let Err(error) = writer.record_snapshot(snapshot) {
                     tracing::error!("cannot write to {name}: {error}");
                 }

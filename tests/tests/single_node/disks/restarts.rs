@@ -3,7 +3,8 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use memring_engine::state::Settings;
+use memring_engine::disk::{DiskWriter, LastSnapshot};
+use memring_engine::state::{Settings, Shared};
 use memring_protocol::ring::NodeName;
 use memring_store::disk::DiskConfig;
 use rand::rngs::StdRng;
@@ -17,6 +18,9 @@ const SMALL: DiskConfig = DiskConfig { segment_bytes: 17 << 10, segments: 5, ..C
 
 /// `k0` to `k8` in a [`SMALL`] file, as version 1 of the format has them after a planned stop. `k4` was deleted.
 const VERSION_1: &[u8] = include_bytes!("version-1.values");
+
+/// The first of two [`SMALL`] files of release 0.7.0, after a planned stop with the snapshot 7.
+const ONE_OF_TWO: &[u8] = include_bytes!("version-1-of-two.values");
 
 fn stopped() -> Arc<File> {
     let mut run = Run::new();
@@ -82,6 +86,19 @@ fn a_file_that_cannot_be_marked_as_in_use_is_not_trusted() {
     let mut run = Run::on(file);
     assert!(run.found.stays_closed);
     assert_eq!(run.hits("k", 0..1000), 0);
+}
+
+#[test]
+fn a_file_that_counts_the_files_of_its_run_opens_whole_only_beside_them() {
+    let file = File::of(ONE_OF_TWO.to_vec(), SMALL);
+    let shared = Shared::new(settings());
+    let tier = shared.store.disk_values().use_disks(&[SMALL]).remove(0);
+    let last_use = DiskWriter::new(shared, tier, file).last_use().expect("it is readable");
+
+    assert!(last_use.is_outdated(&[last_use], LastSnapshot::Unknown));
+    assert!(!last_use.is_outdated(&[last_use, last_use], LastSnapshot::Unknown));
+    assert!(!last_use.is_outdated(&[last_use], LastSnapshot::Saved(7)));
+    assert_eq!(small(settings(), ONE_OF_TWO).hits("k", 0..6), 3);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The start and the end of this process: what it has from its last run, and how far it is with stopping.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
 use memring_cluster::stop_time::StopTime;
 use memring_messages::SeenMembers;
@@ -20,6 +20,8 @@ pub struct Lifecycle {
     seen_members: Mutex<Option<SeenMembers>>,
     /// When the last run stopped, if it was alone.
     stop_alone: OnceLock<StopTime>,
+    /// How many files for values this run has marked as in use.
+    disk_files: AtomicU16,
     /// A client has requested a drain, and the control thread has not started it yet.
     drain_requested: AtomicBool,
     departure: Mutex<DepartureProgress>,
@@ -98,6 +100,14 @@ impl Lifecycle {
 
     pub(crate) fn stop_alone(&self) -> Option<StopTime> {
         self.stop_alone.get().copied()
+    }
+
+    pub(crate) fn note_disk_file(&self) {
+        self.disk_files.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn disk_files(&self) -> u16 {
+        self.disk_files.load(Ordering::Relaxed)
     }
 
     pub(crate) fn request_drain(&self) {
