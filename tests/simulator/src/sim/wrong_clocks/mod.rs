@@ -420,8 +420,12 @@ impl ClockRun {
         let shared = || self.nodes.iter().filter_map(|node| self.cluster.shared(*node));
         let is_named = |cause: &LossCause| shared().any(|shared| shared.losses.count(*cause) > 0);
 
+        // A node with `--join` drops the other items later, and keeps only the first description of each cause.
+        let has_dropped_only_ttls = matches!(&self.losses(0)[..], [loss] if loss.starts_with(TTLS_DROPPED))
+            && shared().all(|shared| shared.losses.count(LossCause::Clock) == 1);
+
         match [LossCause::Clock, LossCause::TooOld].into_iter().find(is_named) {
-            Some(_) if matches!(&self.losses(0)[..], [loss] if loss.starts_with(TTLS_DROPPED)) => Ok(Outcome::Kept),
+            Some(_) if has_dropped_only_ttls => Ok(Outcome::Kept),
             Some(cause) => Ok(Outcome::Dropped(cause)),
             None if self.nodes.iter().all(|node| self.losses(*node).is_empty()) => Ok(Outcome::Kept),
             None => Err(format!("a loss does not name the time: {:?}", self.losses(0))),
