@@ -79,6 +79,22 @@ fn an_item_that_was_a_witness_record_leaves_a_mark_when_it_expires() {
 }
 
 #[test]
+fn a_full_store_without_ranks_declines_a_value_that_is_handed_over() {
+    let store = Store::new(config_of(MEMORY));
+    let value = Bytes::from(vec![b'v'; 4000]);
+    for number in 0..2 * MEMORY / value.len() {
+        store.apply(at(0), &key(&number.to_string()), None, &item(at(0), &value));
+    }
+
+    let restore = |number: u64| {
+        let (key, record) = (key(&format!("cold-{number}")), item(at(1), b""));
+        store.spare_copies().apply_witness(at(1), &(&key).into(), &(&record).into(), Default::default());
+        store.spare_copies().restore_value(at(1), &key, record.version, &value, ValueOrigin::Lent)
+    };
+    assert!((0..200).map(restore).any(|outcome| outcome == RestoreOutcome::NoSpace));
+}
+
+#[test]
 fn an_entry_that_arrives_after_the_flush_of_its_prefix_leaves_its_version() {
     let store = spare_replica();
     let key = key("user:1");

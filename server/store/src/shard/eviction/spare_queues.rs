@@ -118,11 +118,14 @@ impl Entries {
 
     /// Whether the next eviction takes a spare copy.
     pub(crate) fn has_excess_spares(&self) -> bool {
-        self.spares.is_some() && self.excess_spares().is_some()
+        self.excess_spares().is_some()
     }
 
     /// Returns a queue of spare copies that is above its share of the memory.
     pub(super) fn excess_spares(&self) -> Option<Queue> {
+        // These queues exist only once the node has ranks, but it can load witness records before that.
+        self.spares.as_ref()?;
+
         if self.table.log(Queue::SPARE_SMALL).weight() > self.memory.share() / SMALL_DIVISOR {
             return Some(Queue::SPARE_SMALL);
         }
