@@ -12,7 +12,7 @@ DESTDIR ?=
 DESCRIBE = sed -nE 's/^\#\#@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*\#\# /  \1\t/p' | expand -t 20 | tail -n +2
 
 # Each part of scripts/test-all.sh is a target. These have a recipe of their own, and the others only a description.
-OWN_RECIPES = test lint sim sim-events repair shuttle semver abuse chart interface e2e mutants page kubernetes idle faults soak upgrade fuzz
+OWN_RECIPES = test lint sim swarm sim-events repair shuttle semver abuse chart interface e2e mutants page kubernetes idle faults soak upgrade fuzz
 
 $(filter-out $(OWN_RECIPES),$(shell scripts/test-all.sh list)):
 	scripts/test-all.sh --no-record $@
@@ -84,7 +84,11 @@ clean: ## remove what was built and installed here
 sim: ## simulated clusters, SEEDS of them; SIM_SEED=N replays one, and SIM_FROM=N starts there
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --locked --test cluster -- sim:: connection_order:: scenarios:: rules:: reconfiguration:: removals:: mirror:: --include-ignored --nocapture
 
-sim-events: ## six and thirty simulated nodes killed, stopped, rolled, scaled and lost, mixed with faults: SEEDS of each
+swarm: SEEDS = 2000
+swarm: ## any faults and operations in any overlap, for longer than every timer, on 1 to 12 simulated nodes: 2,000 seeds, or SEEDS
+	SIM_SEEDS=$(SEEDS) $(CARGO) test --locked --test cluster -- sim::no_swarm --nocapture
+
+sim-events: ## thirty simulated nodes killed, stopped, rolled, scaled and lost, mixed with faults: SEEDS of them
 	SIM_EVENTS=$(SEEDS) $(CARGO) test --locked --test cluster -- events:: --include-ignored --skip hundred --nocapture
 
 repair: ## copies that differ become equal: a million items, a hundredth of them different, and the bytes that it takes

@@ -21,8 +21,8 @@ export CARGO_TARGET_DIR=$work/target
 export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECKS=false
 
 # mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once, in a function) becomes its NEW; TEST must fail. TEST is
-# `sim`, `leases` (the part of it that is about them), the start of a scenario's name, or FILE/NAME for a test in another file.
-# cli:FILE/NAME is a test of real nodes.
+# `sim`, `leases` (the part of it that is about them), `swarm`, the start of a scenario's name, or FILE/NAME for a test in another
+# file. cli:FILE/NAME is a test of real nodes.
 mutant() {
   local name=$1 test=$2 file=$3
   shift 3
@@ -35,6 +35,7 @@ mutant() {
   case $test in
     sim) test=sim::no_acknowledged_write ;;
     leases) test=sim::each_lease ;;
+    swarm) test=sim::no_swarm ;;
     */*) test=${test/\//::} ;;
     *) test=scenarios::$test ;;
   esac
@@ -1071,10 +1072,31 @@ mutant late_nodes_of_zone_removed zones/a_ring_waits server/cluster/src/ring/nex
   'awaited_at.unwrap_or(since).min(since)'
 
 # Long outages.
+mutant survivor_is_trusted_in_seeds swarm server/cluster/src/recovery/state.rs \
+  '_ => Proof { vouchers: needed, gives_up: finished < needed },' \
+  '_ => Proof { vouchers: needed.min(finished), gives_up: finished < needed },'
+mutant missing_source_leaves_no_mark_in_seeds swarm server/cluster/src/recovery/state.rs \
+  'gives_up: finished < needed },' \
+  'gives_up: false },'
+mutant lease_never_lapses_in_seeds swarm server/cluster/src/lease.rs \
+  '*age < LEASE_TIME' \
+  '*age < Duration::MAX'
+mutant fence_does_not_wait_in_seeds swarm server/cluster/src/lease.rs \
+  '*age >= FENCE_WAIT' \
+  '*age >= Duration::ZERO'
+mutant copy_survives_any_move_in_seeds swarm server/cluster/src/recovery/intact.rs \
+  'is_recent && has_stayed' \
+  '(is_recent || true) && has_stayed'
+mutant revert_unnoticed_in_seeds swarm server/cluster/src/revert.rs \
+  'seen.at > known_at' \
+  'seen.at > known_at && false'
+mutant flush_holds_nothing_in_seeds swarm server/engine/src/state/flush/holds.rs \
+  'key.as_bytes().starts_with(&hold.prefix)' \
+  'key.as_bytes() == &hold.prefix[..]'
 mutant mark_refuses_level_one outages/keys_at_level_one server/engine/src/replica/mod.rs \
   'None if stamp > held.eviction_mark().stamp' \
   'None if false'
-mutant suspects_not_probed sim/a_long_outage server/cluster/src/membership/rings.rs \
+mutant suspects_not_probed swarm server/cluster/src/membership/rings.rs \
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
 mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token server/engine/src/worker/write/replay.rs \
@@ -1085,7 +1107,7 @@ mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token server/eng
 mutant failed_takeover_wins level_one/a_failed_takeover server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
-mutant failed_takeover_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/unordered.rs \
+mutant failed_takeover_wins_in_seeds swarm server/engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
 mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/recovery/mod.rs \
@@ -1094,13 +1116,13 @@ mutant recovery_forgets_term level_one/a_restarted_replica server/cluster/src/re
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late server/engine/src/worker/write/attempt.rs \
   'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })' \
   'None'
-mutant late_attempt_wins_in_seeds sim/a_long_outage server/engine/src/worker/write/attempt.rs \
+mutant late_attempt_wins_in_seeds swarm server/engine/src/worker/write/attempt.rs \
   'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed })' \
   'None'
 mutant same_token_hides_write level_one/a_client_reads_a_value server/engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp {' \
   'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp {'
-mutant same_token_hides_write_in_seeds sim/a_long_outage server/engine/src/worker/write/own_copy.rs \
+mutant same_token_hides_write_in_seeds swarm server/engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp {' \
   'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp {'
 mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing server/engine/src/worker/write/unordered.rs \
@@ -1117,10 +1139,10 @@ mutant late_attempt_outlives_flush flush/a_late_attempt server/engine/src/worker
 mutant refused_set_keeps_old_value outages/a_set_that_only_some server/engine/src/worker/write/mod.rs \
   'if write.replace_by_delete() =>' \
   'if false =>'
-mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage server/engine/src/worker/write/mod.rs \
+mutant refused_set_keeps_old_value_in_seeds swarm server/engine/src/worker/write/mod.rs \
   'if write.replace_by_delete() =>' \
   'if false =>'
-mutant large_value_fails_reads sim/a_long_outage server/engine/src/replica/mod.rs \
+mutant large_value_fails_reads swarm server/engine/src/replica/mod.rs \
   'if applied == ApplyOutcome::TooLarge {' \
   'if false {'
 mutant older_entry_replaces_unstored outages/a_value_that_a_recovery server/cluster/src/voucher.rs \

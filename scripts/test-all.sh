@@ -8,7 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-untimed=(test lint gate slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction
+untimed=(test lint gate slow-tests sim swarm sim-events repair races hostile-input shuttle licences semver instructions import eviction
   recent-chunks shares planned busy-restarts chart interface e2e client uring short-mutants mutants old-kernel page top container packages systemd manual
   large-values kubernetes short-faults faults upgrade fuzz mirror crates pgo release-files cargo-install arm musl macos)
 # A busy machine can fail these.
@@ -69,11 +69,12 @@ run_part() {
       beside "make lint" chrt --idle 0 scripts/lint.sh
       ;;
     sim)
-      simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
-      simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
+      simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: --include-ignored --skip no_swarm
+      simulate "replaced nodes" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
       simulate "mirrors between simulated clusters" SIM_SEEDS=100 --test cluster -- mirror::
       simulate "long simulations" RUST_TEST_THREADS=1 --tests -- for_long --ignored
       ;;
+    swarm) simulate "2,000 seeds of the swarm" SIM_SEEDS=2000 --test cluster -- sim::no_swarm ;;
     sim-events)
       simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored

@@ -10,7 +10,7 @@ use memring_messages::{Message, Reply, Request};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlRequest, WriteReply};
 use memring_protocol::text::{Command, Response};
-use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
+use memring_tests::sim::reconfiguration::{ORDERS, replace_all};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -73,13 +73,6 @@ fn a_removal_does_not_wait_for_the_cold_values_of_a_stopped_node() {
     // Waiting for it would take the 30 s of `--refound-after`.
     assert!(cluster.run_until(seconds(20), |cluster| members(cluster, 1) == "n2 n3"), "n1 is still a member");
     assert_eq!(count(&mut cluster, 1, 'a'), KEYS);
-}
-
-#[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn the_number_of_replicas_changes_under_faults() {
-    let count = env_number("SIM_SEEDS").unwrap_or(2);
-    assert_coverage("sim replicas", &run_seeds("sim replicas", count, change_replicas), &CHANGES, count >= 50);
 }
 
 /// Returns a cluster at level quorum. Its last node is joining, and has just copied the value `a` of its keys.

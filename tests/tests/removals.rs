@@ -1,9 +1,8 @@
-//! `memring remove` and cancelled drains in simulated clusters. `SIM_SEEDS` and `SIM_SEED` work as in `sim`.
+//! `memring remove` and cancelled drains in simulated clusters.
 
 use memring_engine::control::RemovalError;
 use memring_protocol::text::Response;
-use memring_tests::sim::removals::{COVERAGE, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
-use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
+use memring_tests::sim::removals::{are_the_ring, cancel_drain, is_seen, remove};
 use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -44,14 +43,6 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
     wait(&mut cluster, |cluster| are_the_ring(cluster, &all));
     assert_eq!(hits(&mut cluster, 1), KEYS);
     epoch(&cluster) - before
-}
-
-#[test]
-#[ignore = "slow: make test-all PARTS=sim"]
-fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
-    let count = env_number("SIM_SEEDS").unwrap_or(6);
-    let met = run_seeds("sim removals", count, operate_through_faults);
-    assert_coverage("sim removals", &met, &COVERAGE, count >= 100);
 }
 
 #[test]

@@ -1,19 +1,22 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
 //! `SIM_FROM=x` starts at another one. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
+use std::path::Path;
+
 use memring_protocol::key::TokenMask;
+use memring_tests::check::excuses::Excuse;
 use memring_tests::sim::availability::Outage;
-use memring_tests::sim::configurations::{self, run_any_configuration, run_any_configuration_through_outage};
+use memring_tests::sim::configurations::{self, run_any_configuration};
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
 use memring_tests::sim::faults::COVERAGE;
-use memring_tests::sim::outages::{self, run_outage};
 use memring_tests::sim::planned_operations::{self, operate_without_loss};
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
+use memring_tests::sim::swarm::{self, run_swarm};
 use memring_tests::sim::wrong_clocks::{self, run_with_wrong_clocks};
 use memring_tests::sim::{collisions, neighbours, single_copy, splits};
 
@@ -25,6 +28,9 @@ const SLOW_SEEDS: u64 = 4;
 
 /// So many seeds meet everything that can go wrong.
 const MEETS_ALL: u64 = 100;
+
+/// In so many seeds of the swarm, each pair of faults overlaps, also within a long absence.
+const SWARM_MEETS_ALL: u64 = 2_000;
 
 #[test]
 fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
@@ -42,17 +48,41 @@ fn no_configuration_aborts_a_node_or_returns_a_value_that_nobody_wrote() {
 }
 
 #[test]
-fn a_long_outage_loses_only_what_no_reachable_replica_has_kept_and_the_later_write_wins_at_level_one() {
+fn no_swarm_of_faults_brings_an_old_value_back_or_costs_an_item_that_enough_copies_have_kept() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
-    let met = run_seeds("sim outages", count, run_outage);
-    assert_coverage("sim outages", &met, &outages::COVERAGE, count >= MEETS_ALL);
+    let mut met = run_seeds("sim swarm", count, run_swarm);
+
+    for excuse in Excuse::ALL {
+        let (keys, page) = (met.remove(excuse.name()).unwrap_or(0), excuse.statement().page);
+        println!("sim swarm excused {keys} keys, {} ({page}:{})", excuse.name(), line_of(excuse));
+    }
+
+    for (kind, names) in [("pairs", swarm::pair_names()), ("pairs within a long absence", swarm::triple_names())] {
+        let seeds: Vec<(u64, &str)> = names.iter().map(|name| (met.remove(name).unwrap_or(0), *name)).collect();
+        let missing: Vec<&str> = seeds.iter().filter(|(seeds, _)| *seeds == 0).map(|(_, name)| *name).collect();
+
+        let (fewest, rarest) = seeds.iter().min().expect("there are pairs");
+        let (overlapped, all) = (names.len() - missing.len(), names.len());
+        println!("sim swarm: {overlapped} of {all} {kind} have overlapped; the rarest in {fewest} seeds: {rarest}");
+
+        let is_enough = count >= SWARM_MEETS_ALL && env_number("SIM_SEED").is_none();
+        assert!(!is_enough || missing.is_empty(), "these faults have never overlapped: {missing:?}");
+    }
+    assert_coverage("sim swarm", &met, &swarm::COVERAGE, count >= SWARM_MEETS_ALL);
 }
 
 #[test]
-#[ignore = "slow: make sim"]
-fn every_configuration_heals_after_a_long_outage() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4);
-    run_seeds("sim outages of any configuration", count, run_any_configuration_through_outage);
+fn the_manual_states_each_excuse_of_the_checkers() {
+    assert!(Excuse::ALL.into_iter().all(|excuse| line_of(excuse) > 0));
+}
+
+/// Returns the line on which the manual states an excuse.
+fn line_of(excuse: Excuse) -> usize {
+    let statement = excuse.statement();
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(statement.page);
+
+    let text = std::fs::read_to_string(path).expect("the page exists");
+    statement.line_in(&text).unwrap_or_else(|| panic!("the manual does not state {excuse:?}: {statement:?}"))
 }
 
 #[test]

@@ -23,6 +23,7 @@ struct Evictable<T> {
     index: usize,
     /// Whether the key is evicted right before the operation, even if the operation would fit without that.
     evicts: bool,
+    may_be_evicted: bool,
 }
 
 impl<T: Linearizable> Linearizable for Evictable<T> {
@@ -47,7 +48,8 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
     fn effect(&self, state: &Self::State) -> Option<Self::State> {
         // An operation in doubt need not take effect at all, so only a change is of interest.
         let fits = |after: &Self::State| !self.evicts && (!self.is_in_doubt() || after != state);
-        self.operation.effect(state).filter(fits).or_else(|| self.operation.effect(&Self::State::default()))
+        let after_eviction = || self.may_be_evicted.then(|| self.operation.effect(&Self::State::default()))?;
+        self.operation.effect(state).filter(fits).or_else(after_eviction)
     }
 }
 
@@ -55,6 +57,11 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
 pub trait OnEvictableKey: Linearizable {
     /// Whether the operation is a read that found nothing.
     fn is_read_miss(&self) -> bool;
+
+    /// Whether the key may have been evicted by the time of the operation.
+    fn may_find_evicted(&self) -> bool {
+        true
+    }
 
     /// Whether the operation changes an existing item, and creates one if there is none.
     fn changes_or_creates(&self) -> bool {
@@ -68,11 +75,13 @@ pub fn check_order_with<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> 
         return check_order(operations);
     }
     let mut evictable = Vec::new();
-    for (index, operation) in operations.iter().filter(|operation| !operation.is_read_miss()).enumerate() {
-        evictable.push(Evictable { operation: operation.clone(), index, evicts: false });
+    let is_evidence = |operation: &&T| !(operation.is_read_miss() && operation.may_find_evicted());
+    for (index, operation) in operations.iter().filter(is_evidence).enumerate() {
+        let may_be_evicted = operation.may_find_evicted();
+        evictable.push(Evictable { operation: operation.clone(), index, evicts: false, may_be_evicted });
         // Without a reply, it is unknown whether the operation changed the item or created it.
         if operation.is_in_doubt() && operation.changes_or_creates() {
-            evictable.push(Evictable { operation: operation.clone(), index, evicts: true });
+            evictable.push(Evictable { operation: operation.clone(), index, evicts: true, may_be_evicted });
         }
     }
     match check_order(&evictable) {

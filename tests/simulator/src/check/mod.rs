@@ -6,7 +6,8 @@
 //! lease_order  linearizability of leases
 //! order        the linearizability search that these two use
 //! evictable    the same search for keys that may be evicted
-//! losses       the same search across a re-founding, which may lose the newest writes
+//! key_events   the same search for one key through losses of its copies, and flushes
+//! excuses      why a key may miss or return an old value, and where the manual says so
 //! last_write   sets and deletes at level one: the later one wins, and clients read their own
 //! histories    runs that search on each key, and limits the undecided ones
 //! flushes      keys whose prefixes are flushed
@@ -18,12 +19,13 @@
 
 pub mod connection_order;
 pub mod evictable;
+pub mod excuses;
 pub mod flushes;
 pub mod histories;
+pub mod key_events;
 pub mod key_order;
 pub mod last_write;
 pub mod lease_order;
-pub mod losses;
 pub mod order;
 pub mod provenance;
 pub mod registers;

@@ -25,7 +25,7 @@ pub(super) struct AllCommandsClients {
     random: StdRng,
     pub(super) commands: CommandGenerator,
     /// The probability that a request is a flush.
-    flush_probability: f64,
+    pub(super) flush_probability: f64,
     /// Each request has one operation for each of its keys.
     open: InFlight<Vec<ValueOp>>,
     pipeline: Option<OpenPipeline>,
@@ -84,7 +84,7 @@ impl AllCommandsClients {
         response
     }
 
-    fn issue(&mut self, cluster: &mut Cluster) {
+    pub(super) fn issue(&mut self, cluster: &mut Cluster) {
         let node = self.random.random_range(0..cluster.size());
         if self.random.random_bool(self.flush_probability) {
             cluster.request_line(node, UNANSWERED, self.commands.flush());
@@ -132,7 +132,7 @@ impl AllCommandsClients {
         self.pipeline = Some(OpenPipeline { client, process, operations });
     }
 
-    fn collect(&mut self, cluster: &mut Cluster) {
+    pub(super) fn collect(&mut self, cluster: &mut Cluster) {
         for (operations, response) in self.open.take_ended(cluster) {
             for operation in operations {
                 self.record(cluster, operation, response.as_ref());

@@ -80,6 +80,9 @@ const CLOCK_READ_US: u64 = 1_000_000;
 /// How often a node that is alone resolves the names of `--join`.
 const LOOK_UP_EVERY_US: u64 = 5_000_000;
 
+/// An event that waits for a paused node runs at a multiple of this time after it was due.
+const RESUMED_EVENTS_SPREAD_US: u64 = 5_000;
+
 /// The first operation number of [`Cluster::call`], above those of the workloads.
 const CALL_IDS_FROM: u64 = 1 << 62;
 
@@ -153,6 +156,8 @@ struct SimProcess {
     time: ClusterTime,
     /// How much faster than true time its monotonic clock runs, in parts per million.
     drift_ppm: i64,
+    /// A revert has reset the connections of clients up to this number.
+    reset_connections: u64,
 }
 
 impl SimProcess {
@@ -178,6 +183,8 @@ struct SimHost {
     frozen: bool,
     /// The time of its next `Wake` event. Only one such event per node counts.
     wakes_us: u64,
+    /// The events that wait until it resumes, each with the time when it was due.
+    waiting: Vec<(u64, SimEvent)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -277,6 +284,10 @@ pub struct Cluster {
     pub(super) pressure: Option<MemoryPressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
     pub weights: Vec<u32>,
+    /// Each node's `--zone`, from its next start on.
+    pub zones: Vec<&'static str>,
+    /// Each node's `--expect`, from its next start on, if it is not that of the cluster.
+    pub expects: Vec<Option<usize>>,
     /// Each node's `--replicas`, if it is given one, from its next start on.
     pub given_replicas: Vec<Option<u8>>,
     /// Each node's disk for hints, which survives restarts. With `None` it runs without one, from its next start on.
@@ -307,7 +318,14 @@ fn node_at(address: SocketAddr) -> Option<usize> {
 impl Cluster {
     /// Creates a cluster in which no node runs yet.
     pub fn new(options: ClusterOptions, seed: u64) -> Self {
-        let host = || SimHost { generation: 0, running: None, paused: false, frozen: false, wakes_us: u64::MAX };
+        let host = || SimHost {
+            generation: 0,
+            running: None,
+            paused: false,
+            frozen: false,
+            wakes_us: u64::MAX,
+            waiting: Vec::new(),
+        };
         Self {
             now_us: 0,
             sequence: 0,
@@ -344,6 +362,8 @@ impl Cluster {
             node_options: vec![None; options.nodes],
             pressure: None,
             weights: vec![100; options.nodes],
+            zones: vec![""; options.nodes],
+            expects: vec![None; options.nodes],
             given_replicas: vec![None; options.nodes],
             disks: (0..options.nodes as u64).map(|node| disk(&options, seed, node)).collect(),
             data_dirs: vec![DataDir::default(); options.nodes],
@@ -434,8 +454,17 @@ impl Cluster {
         self.data_dirs[node].load(&shared, wall);
         let control = Control::starting_at(Arc::clone(&shared), mono, wall);
         let queues = Queues::new(shared.settings());
-        host.running =
-            Some(SimProcess { shared, values, control, workers, queues, started_us: now_us - mono.0, time, drift_ppm });
+        host.running = Some(SimProcess {
+            shared,
+            values,
+            control,
+            workers,
+            queues,
+            started_us: now_us - mono.0,
+            time,
+            drift_ppm,
+            reset_connections: 0,
+        });
         let generation = host.generation;
         self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         let until_names = (self.options.names_after.as_micros() as u64).saturating_sub(self.now_us);
@@ -463,7 +492,7 @@ impl Cluster {
         UnixMillis((WALL_MS + self.now_us / 1000).saturating_add_signed(self.skew_ms[node]))
     }
 
-    fn name(&self, node: usize) -> NodeName {
+    pub(super) fn name(&self, node: usize) -> NodeName {
         NodeName::new(&format!("n{}", self.names[node])).expect("a legal name")
     }
 
@@ -486,7 +515,8 @@ impl Cluster {
             unmet: UnmetPolicy::Error,
             store: StoreConfig::new(self.memory_bytes[node], self.options.item_bytes_max),
             joining: self.joins[node],
-            expect: self.options.expect,
+            expect: self.expects[node].or(self.options.expect),
+            zone: self.zones[node].to_owned(),
             hint_memory_bytes: self.options.hint_memory_bytes,
             hint_disk_bytes: self.disks[node].as_ref().map_or(0, |_| self.options.hint_disk_bytes),
             listen: "127.0.0.1".to_owned(),
@@ -548,6 +578,7 @@ impl Cluster {
 
     fn exit(&mut self, node: usize) {
         self.hosts[node].running = None;
+        self.hosts[node].waiting.clear();
         self.deadlines.on_exit(node);
         self.reset_links_to(node);
     }
@@ -600,6 +631,9 @@ impl Cluster {
     pub fn resume(&mut self, node: usize) {
         self.hosts[node].paused = false;
         self.deadlines.on_resume(self.now_us, node);
+        for (due_us, event) in std::mem::take(&mut self.hosts[node].waiting) {
+            self.push(RESUMED_EVENTS_SPREAD_US - (self.now_us - due_us) % RESUMED_EVENTS_SPREAD_US, event);
+        }
         self.wake(node, self.now_us);
     }
 
@@ -768,12 +802,15 @@ impl Cluster {
 
     /// Resets all links between two nodes: each avoids the other until it has heard from it again.
     pub fn reset_links(&mut self, one: usize, other: usize) {
-        for (node, peer) in [(one, other), (other, one)] {
-            let generation = self.hosts[node].generation;
-            let threads = std::iter::once(CONTROL).chain(0..self.options.workers);
-            for thread in threads {
-                self.dispatch(SimEvent::LinkLost { to: ThreadAddr { node, generation, thread }, peer });
-            }
+        self.lose_links(one, other);
+        self.lose_links(other, one);
+    }
+
+    /// Tells all threads of a node that their links to a peer are reset.
+    fn lose_links(&mut self, node: usize, peer: usize) {
+        let generation = self.hosts[node].generation;
+        for thread in std::iter::once(CONTROL).chain(0..self.options.workers) {
+            self.dispatch(SimEvent::LinkLost { to: ThreadAddr { node, generation, thread }, peer });
         }
     }
 
@@ -1039,7 +1076,7 @@ impl Cluster {
                 || matches!(event, SimEvent::Depart { .. } | SimEvent::Exit { .. })
                 || (!self.hosts[receiver].frozen && !matches!(event, SimEvent::Wake { .. } | SimEvent::Packet { .. }))
             {
-                self.push(5_000, event);
+                self.hosts[receiver].waiting.push((self.now_us, event));
             }
             return;
         }
@@ -1287,8 +1324,10 @@ impl Cluster {
     fn perform(&mut self, node: usize, thread: usize, effects: Vec<Effect>) {
         let generation = self.hosts[node].generation;
         let from = ThreadAddr { node, generation, thread };
+        let reset_connections = self.hosts[node].running.as_ref().map_or(0, |running| running.reset_connections);
         for effect in effects {
             match effect {
+                Effect::Respond(ticket, _) if (1..=reset_connections).contains(&ticket.connection) => {}
                 Effect::Respond(ticket, response) => {
                     if let Some((operation, response)) = self.connections.on_response(ticket, response) {
                         self.release_share(from, operation, &response);

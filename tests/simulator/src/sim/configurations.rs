@@ -20,10 +20,7 @@ use super::disk_runs::inject_disk_fault;
 use super::faults::FaultInjector;
 use super::network::Coverage;
 use super::node_options::{NodeOptions, random_levels};
-use super::outages::plan::{OutageClients, OutagePlan, TIMEOUTS_MIN};
-use super::outages::{HEALS_WITHIN, look_up_join};
 use super::pressure::{MemoryPressure, check_agreement, memory_of};
-use super::removals::are_the_ring;
 use super::runs::{
     COMPARED_WITHIN, FinalState, LARGE_ITEM_BYTES_MAX, SimReport, await_end_of_losses, check_bounds, check_convergence,
     convergence_time, print_violations, random_hint_disk, random_hint_memory, run_episodes, start_members,
@@ -57,9 +54,6 @@ const FINAL_COMMANDS: usize = 200;
 /// How often the disks and the levels may change.
 const CHANGE_INTERVAL: Duration = millis(100);
 
-/// An outage is long, so its clients work only for a part of the time.
-const OUTAGE_PAUSE: Duration = millis(400);
-
 /// The configuration of one run.
 #[derive(Debug)]
 struct Configuration {
@@ -78,21 +72,16 @@ struct ConfiguredClients<'a> {
     configuration: &'a Configuration,
     clients: AllCommandsClients,
     changes: StdRng,
-    /// How long the clients rest after each [`CHANGE_INTERVAL`].
-    pause: Duration,
 }
 
-impl OutageClients for ConfiguredClients<'_> {
+impl ConfiguredClients<'_> {
     fn run(&mut self, cluster: &mut Cluster, mut time: Duration) {
         while !time.is_zero() {
             self.configuration.change(cluster, &mut self.changes);
 
             let part = time.min(CHANGE_INTERVAL);
             self.clients.run(cluster, part);
-
-            let pause = self.pause.min(time - part);
-            cluster.run_for(pause);
-            time -= part + pause;
+            time -= part;
         }
     }
 }
@@ -107,43 +96,10 @@ pub fn run_any_configuration(seed: u64) -> SimReport {
     let replicas = usize::from(configuration.options.replicas);
     let mut faults = FaultInjector::new(&mut cluster, members, replicas).allowing_losses();
 
-    let mut clients = configuration.clients(seed, Duration::ZERO);
+    let mut clients = configuration.clients(seed);
     run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, time| clients.run(cluster, time));
 
     let state = FinalState { with_tombstones: false, ..FinalState::of(&faults) };
-    report(seed, &mut cluster, state, clients, &mut random)
-}
-
-/// Like [`run_any_configuration`], through an outage that lasts longer than every timer.
-pub fn run_any_configuration_through_outage(seed: u64) -> SimReport {
-    let mut random = StdRng::seed_from_u64(seed ^ 0x6c6f_6e67);
-    let mut configuration = Configuration::random(&mut random, memory_of(seed));
-    configuration.options.expect = Some(configuration.options.nodes);
-    configuration.nodes.iter_mut().for_each(|node| node.timeouts = Some(TIMEOUTS_MIN));
-
-    let mut cluster = configuration.build(seed);
-    let members = start_members(&mut cluster, &mut random);
-    let plan = OutagePlan::random(&mut random, cluster.size());
-
-    // Hints pile up in a long outage, which is when a disk for them runs full.
-    cluster.disks.iter_mut().flatten().for_each(|disk| disk.fails = random.random_bool(0.4));
-
-    let mut clients = configuration.clients(seed, OUTAGE_PAUSE);
-    plan.run(&mut cluster, &mut clients);
-    for disk in cluster.disks.iter_mut().flatten() {
-        disk.fails = false;
-        disk.flip_bit();
-    }
-
-    let log = format!("{plan:?}");
-    let until_us = cluster.now_us() + HEALS_WITHIN.as_micros() as u64;
-    while !are_the_ring(&cluster, &members) {
-        assert!(cluster.now_us() < until_us, "not healthy {HEALS_WITHIN:?} after {log} with {configuration:?}");
-        look_up_join(&mut cluster);
-        clients.run(&mut cluster, OUTAGE_PAUSE);
-    }
-
-    let state = FinalState { members, with_tombstones: false, log, coverage: plan.coverage() };
     report(seed, &mut cluster, state, clients, &mut random)
 }
 
@@ -217,11 +173,11 @@ impl Configuration {
         cluster
     }
 
-    fn clients(&self, seed: u64, pause: Duration) -> ConfiguredClients<'_> {
+    fn clients(&self, seed: u64) -> ConfiguredClients<'_> {
         let mut clients = AllCommandsClients::new(seed, usize::from(self.options.replicas), self.flush_probability);
         clients.commands.padding_bytes = self.options.item_bytes_max / 2;
 
-        ConfiguredClients { configuration: self, clients, changes: StdRng::seed_from_u64(seed ^ 0x6368_6e67), pause }
+        ConfiguredClients { configuration: self, clients, changes: StdRng::seed_from_u64(seed ^ 0x6368_6e67) }
     }
 
     /// Now and then moves a node's values to its disk, changes the disk's fault, or reloads the node's levels.
@@ -292,7 +248,7 @@ impl Configuration {
 }
 
 /// Checks that a healthy cluster answers all commands, unless a node with `-M` has no memory for an item.
-fn check_commands_succeed(
+pub(super) fn check_commands_succeed(
     cluster: &mut Cluster,
     members: &[usize],
     clients: &mut AllCommandsClients,
@@ -326,7 +282,7 @@ fn refused_items(cluster: &Cluster, members: &[usize]) -> u64 {
         .sum()
 }
 
-fn reload_levels(cluster: &Cluster, node: usize, random: &mut StdRng, copies_max: u8) {
+pub(super) fn reload_levels(cluster: &Cluster, node: usize, random: &mut StdRng, copies_max: u8) {
     cluster.shared(node).expect("the node runs").set_levels(random_levels(random, copies_max));
 }
 

@@ -1,5 +1,5 @@
-//! Operational events: nodes are killed, paused, restarted one by one, added, drained, down for minutes or lost. Each
-//! event overlaps with another fault, and clients run throughout.
+//! Operational events in rings that are too large for the swarm: nodes are killed, paused, restarted one by one, added,
+//! drained, down for a minute or lost. Each event overlaps with another fault, and clients run throughout.
 //!
 //! The faults stay within the cluster's guarantees: fewer than a majority of any key's replicas lose their memory
 //! before all copies are complete again.
@@ -16,9 +16,6 @@ use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
 use super::removals::are_the_ring;
 use super::runs::{FinalState, MixedClients, SimReport, verify};
-
-/// A cluster size at which every node is a replica of half the keys.
-const SIX: usize = 6;
 
 /// A large cluster.
 const THIRTY: usize = 30;
@@ -47,12 +44,11 @@ const STARTS_WITHIN_MS: std::ops::Range<u64> = 100..3_000;
 /// How long after any event the ring may take to become healthy.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(120);
 
-/// The most nodes in a rolling restart: all of a small cluster, and this many of a large one.
+/// The most nodes in a rolling restart.
 const ROLLED_MAX: usize = 6;
 
-/// How long an outage lasts, by cluster size: ten minutes, or one where many nodes make the simulation slow.
-const OUTAGE: [(usize, Duration); 3] =
-    [(SIX, Duration::from_secs(600)), (THIRTY, Duration::from_secs(60)), (HUNDRED, Duration::from_secs(60))];
+/// How long an outage lasts.
+const OUTAGE: Duration = Duration::from_secs(60);
 
 /// During an outage, clients idle this many seconds for each second that they run. They still overwrite every key many
 /// times.
@@ -71,7 +67,7 @@ enum OperationalEvent {
     ScaleOut,
     /// Nodes leave, one after the other.
     ScaleIn,
-    /// A node is frozen for minutes and returns with its memory.
+    /// A node is frozen for a minute and returns with its memory.
     Outage,
     /// A node is killed and never returns.
     Loss,
@@ -145,35 +141,29 @@ pub const COVERAGE: [&str; 14] = [
     "freeze",
 ];
 
-/// Runs six nodes through two events.
-pub fn six_nodes(seed: u64) -> SimReport {
-    run_events(SIX, 2, seed)
-}
-
 /// Runs thirty nodes through one event.
 pub fn thirty_nodes(seed: u64) -> SimReport {
-    run_events(THIRTY, 1, seed)
+    run_one_event(THIRTY, seed)
 }
 
 /// Runs a hundred nodes through one event.
 pub fn hundred_nodes(seed: u64) -> SimReport {
-    run_events(HUNDRED, 1, seed)
+    run_one_event(HUNDRED, seed)
 }
 
-fn run_events(nodes: usize, count: usize, seed: u64) -> SimReport {
+fn run_one_event(nodes: usize, seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6576_656e_7473);
-    let events: Vec<OperationalEvent> = (0..count).map(|_| EVENTS[random.random_range(0..EVENTS.len())]).collect();
-    // Tombstones are forgotten after ten minutes.
-    let with_tombstones = !events.contains(&OperationalEvent::Outage);
-    let mut run = EventRun::new(nodes, &events, random, seed);
-    for event in events {
-        run.run_for(Duration::from_millis(500));
-        run.plan_fault();
-        run.run_event(event);
-        run.until_healthy();
-        run.end_fault();
-    }
-    run.verify(seed, with_tombstones)
+    let event = EVENTS[random.random_range(0..EVENTS.len())];
+
+    let mut run = EventRun::new(nodes, event, random, seed);
+    run.run_for(Duration::from_millis(500));
+    run.plan_fault();
+    run.run_event(event);
+    run.until_healthy();
+    run.end_fault();
+
+    // Each replica drops its tombstones independently.
+    run.verify(seed, event != OperationalEvent::Outage)
 }
 
 fn removed_soon(settings: &mut Settings) {
@@ -195,14 +185,12 @@ pub(super) struct EventRun {
 
 impl EventRun {
     /// Starts a healthy ring with clients. Hosts for nodes that will join stay idle.
-    fn new(nodes: usize, events: &[OperationalEvent], mut random: StdRng, seed: u64) -> Self {
-        let joiners = if events.contains(&OperationalEvent::ScaleOut) { 1 + nodes / 15 } else { 0 };
-        let replicas = if nodes == SIX && random.random_bool(0.2) { 5 } else { 3 };
-        let adjust: fn(&mut Settings) = if events.contains(&OperationalEvent::Loss) { removed_soon } else { |_| {} };
+    fn new(nodes: usize, event: OperationalEvent, random: StdRng, seed: u64) -> Self {
+        let joiners = if event == OperationalEvent::ScaleOut { 1 + nodes / 15 } else { 0 };
+        let adjust: fn(&mut Settings) = if event == OperationalEvent::Loss { removed_soon } else { |_| {} };
         let members: BTreeSet<usize> = (0..nodes - joiners).collect();
         let options = ClusterOptions {
             nodes,
-            replicas,
             expect: Some(members.len()),
             hint_disk_bytes: 1 << 20,
             adjust,
@@ -259,11 +247,6 @@ impl EventRun {
 
     /// Chooses the side fault and its time.
     pub(super) fn plan_fault(&mut self) {
-        self.plan_fault_within(Duration::from_millis(BEGINS_MAX_MS));
-    }
-
-    /// Chooses a side fault that begins within this time.
-    pub(super) fn plan_fault_within(&mut self, time: Duration) {
         let node = self.any_member();
         let others: Vec<usize> = self.all().into_iter().filter(|other| *other != node).collect();
         let other = others[self.random.random_range(0..others.len())];
@@ -276,7 +259,7 @@ impl EventRun {
             6 => SideFault::OneWay(node, other),
             _ => SideFault::Frozen(node),
         };
-        let begins = self.cluster.now_us() + self.random.random_range(0..time.as_millis() as u64) * 1000;
+        let begins = self.cluster.now_us() + self.random.random_range(0..BEGINS_MAX_MS) * 1000;
         let ends = begins + self.random.random_range(LASTS_MS) * 1000;
         self.fault = Some((begins, ends, fault));
     }
@@ -346,7 +329,7 @@ impl EventRun {
     }
 
     /// Chooses a member that the side fault does not freeze.
-    pub(super) fn victim(&mut self) -> usize {
+    fn victim(&mut self) -> usize {
         loop {
             let node = self.any_member();
             if !self.is_fault_target(node) {
@@ -444,13 +427,9 @@ impl EventRun {
 
     fn outage(&mut self) {
         let node = self.victim();
-        let downtime = OUTAGE
-            .iter()
-            .find(|(nodes, _)| *nodes == self.cluster.size())
-            .map_or(HEALTHY_WITHIN, |(_, downtime)| *downtime);
         self.log_step("outage", node);
         self.cluster.freeze(node);
-        let until = self.cluster.now_us() + downtime.as_micros() as u64;
+        let until = self.cluster.now_us() + OUTAGE.as_micros() as u64;
         // The whole side fault falls into this time.
         self.run_for(Duration::from_secs(15));
         while self.cluster.now_us() < until {

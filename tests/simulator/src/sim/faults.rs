@@ -3,7 +3,7 @@
 //! They stay within the cluster's guarantees: fewer than a majority of a key's replicas lose their memory before all
 //! copies are complete again, and no fault lasts until a missing replica is given up. Anything else may overlap: a
 //! partition while a node recovers, a crash while another node is slow, a join on a degraded network. A run that
-//! checks no durability can [allow losses](FaultInjector::allowing_losses). `outages` goes beyond the guarantees.
+//! checks no durability can [allow losses](FaultInjector::allowing_losses). `swarm` has no such limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

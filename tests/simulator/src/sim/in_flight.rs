@@ -62,8 +62,8 @@ impl<T> InFlight<T> {
         is_sent
     }
 
-    /// Like [`Self::send`], for requests that one client pipelines.
-    pub(super) fn send_pipeline(&mut self, cluster: &mut Cluster, node: usize, requests: Vec<(String, T)>) {
+    /// Like [`Self::send`], for requests that one client pipelines. Returns how many the node has admitted.
+    pub(super) fn send_pipeline(&mut self, cluster: &mut Cluster, node: usize, requests: Vec<(String, T)>) -> usize {
         let first = self.numbers.start + self.attempts + 1;
         self.attempts += requests.len() as u64;
 
@@ -72,6 +72,7 @@ impl<T> InFlight<T> {
         for (number, operation) in (first..).zip(operations).take(admitted) {
             self.open.insert(number, (node, cluster.now_us(), operation));
         }
+        admitted
     }
 
     /// Takes the operations that have a reply, and then those that have timed out or whose node has exited.

@@ -11,10 +11,11 @@
 //!            in_flight (open operations), key_pool (contended keys), pipelined (sends without waiting),
 //!            all_commands (any command at any level), all_commands_clients
 //! steps      steps (commands, waits and questions that scenarios share)
-//! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
+//! faults     swarm (any faults and operations, for any time), faults (short faults that may cost no item),
+//!            runs (the scenarios with such faults, and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
 //!            disk_runs, single_copy, planned_operations, collisions, connection_order, availability,
-//!            configurations, wrong_clocks, outages (longer than every timer, of any number of nodes)
+//!            configurations, wrong_clocks
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
 //! ```
@@ -43,7 +44,6 @@ pub mod meta;
 pub mod neighbours;
 pub mod network;
 pub mod node_options;
-pub mod outages;
 pub mod pipelined;
 pub mod planned_operations;
 pub mod planned_stops;
@@ -57,6 +57,7 @@ pub mod seeds;
 pub mod single_copy;
 pub mod splits;
 pub mod steps;
+pub mod swarm;
 mod trace;
 pub mod value_disk;
 mod wire;

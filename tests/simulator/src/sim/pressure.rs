@@ -83,6 +83,8 @@ pub struct MemoryPressure {
     /// The watched keys, and how many copies of each were evicted at random.
     watched: BTreeMap<String, u64>,
     is_on: bool,
+    /// Whether its next step is in the cluster's queue.
+    is_scheduled: bool,
 }
 
 impl MemoryPressure {
@@ -99,21 +101,30 @@ impl MemoryPressure {
         let (fillers, eviction_probability) =
             (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));
         let (recent, watched) = (VecDeque::new(), BTreeMap::new());
-        cluster.pressure = Some(Self { random, fillers, eviction_probability, recent, watched, is_on: false });
+        cluster.pressure =
+            Some(Self { random, fillers, eviction_probability, recent, watched, is_on: false, is_scheduled: false });
     }
 
     /// Fills the memory of a healthy cluster, if it was prepared, and keeps it full from then on.
     pub fn begin(cluster: &mut Cluster) {
-        let Some(mut pressure) = cluster.pressure.take() else { return };
+        let Some(pressure) = cluster.pressure.take() else { return };
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
         for filler in 0..capacity / VALUE_BYTES {
             let running: Vec<usize> = (0..cluster.size()).filter(|node| cluster.is_up(*node)).collect();
             cluster.request_line(running[filler % running.len()], UNANSWERED, &set_filler(filler));
             cluster.run_for(Duration::from_micros(500));
         }
-        pressure.is_on = true;
         cluster.pressure = Some(pressure);
-        cluster.schedule_pressure();
+        Self::resume(cluster);
+    }
+
+    /// Starts the load on a memory that is full already.
+    pub(super) fn resume(cluster: &mut Cluster) {
+        let Some(pressure) = &mut cluster.pressure else { return };
+        pressure.is_on = true;
+        if !std::mem::replace(&mut pressure.is_scheduled, true) {
+            cluster.schedule_pressure();
+        }
     }
 
     /// Ends the load. Memory stays full.
@@ -136,6 +147,7 @@ impl MemoryPressure {
     /// One request of the working set, and perhaps an eviction. False when the load has ended.
     pub(super) fn step(&mut self, cluster: &mut Cluster) -> bool {
         if !self.is_on {
+            self.is_scheduled = false;
             return false;
         }
         let (node, filler) = (self.random.random_range(0..cluster.size()), self.random.random_range(0..self.fillers));

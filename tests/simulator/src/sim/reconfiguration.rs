@@ -1,5 +1,4 @@
-//! Two things that operators do with nothing but starts and SIGTERM, each while something else is wrong: they replace all nodes by
-//! nodes with new names, and they change the number of replicas.
+//! Replaces all nodes by nodes with new names, with nothing but starts and SIGTERM, while something else is wrong.
 
 use std::time::Duration;
 
@@ -21,9 +20,6 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// The orders in which orchestrators replace nodes.
 pub const ORDERS: [&str; 3] = ["start, then stop", "stop, then start", "start all, then stop all"];
-
-/// The cases that a long run of [`change_replicas`] must cover.
-pub const CHANGES: [&str; 4] = ["more replicas", "fewer replicas", "several steps", "crash during the change"];
 
 /// The checkers need one order of writes, also with two replicas. Only a planned stop may remove a member in time.
 fn at_quorum(settings: &mut Settings) {
@@ -118,53 +114,4 @@ fn until(run: &mut EventRun, what: &str, is_done: impl Fn(&Cluster) -> bool) {
         assert!(run.cluster.now_us() < deadline, "waited in vain for {what} after {:?}: {:#?}", run.log, views());
         run.run_for(POLL);
     }
-}
-
-/// Changes the number of replicas by the last restart of a rolling one: the other nodes have the new number already.
-pub fn change_replicas(seed: u64) -> SimReport {
-    let mut random = StdRng::seed_from_u64(seed ^ 0x636f_7069_6573);
-    let changes = [(3, 2, 3), (3, 3, 2), (4, 3, 4), (3, 3, 1), (3, 1, 3), (4, 3, 2), (4, 2, 3), (4, 4, 3)];
-    let (size, from, to): (usize, u8, u8) = changes[seed as usize % changes.len()];
-    let mut cluster = prepared(size, size, from.max(to), seed);
-    cluster.given_replicas.fill(Some(to));
-    // The first name founds the ring.
-    cluster.given_replicas[0] = Some(from);
-    let crashes = from.min(to) > 1 && random.random_bool(0.4);
-    let mut run = EventRun::started(cluster, (0..size).collect(), random, seed);
-    run.record(CHANGES[usize::from(to < from)], format!("{size} nodes, {from} to {to} replicas"));
-    if from.abs_diff(to) > 1 {
-        run.record(CHANGES[2], String::new());
-    }
-    run.run_for(Duration::from_secs(2));
-    assert_eq!(replicas(&run.cluster, 1), (from, None), "one member has not requested the change");
-    stop(&mut run, &[0]);
-    run.cluster.given_replicas[0] = Some(to);
-    add(&mut run, 0);
-    until(&mut run, "the start of the change", |cluster| replicas(cluster, 1) != (from, None));
-    run.plan_fault_within(Duration::from_millis(400));
-    if crashes {
-        until(&mut run, "the first node's copies", |cluster| cluster.is_synced(0));
-        let node = run.victim();
-        run.record(CHANGES[3], format!("crash {node}"));
-        run.cluster.crash(node);
-        let downtime = run.random.random_range(300..13_000);
-        run.run_for(Duration::from_millis(downtime));
-        run.start(node);
-    }
-    until(&mut run, "the change", |cluster| {
-        (0..size).all(|node| replicas(cluster, node) == (to, None) && cluster.is_healthy(&Vec::from_iter(0..size)))
-    });
-    run.run_for(Duration::from_secs(1));
-    run.end_fault();
-    // With one replica, a key cannot be read until the link to its node is connected again.
-    run.run_for(Duration::from_secs(3));
-    run.until_healthy();
-    assert_eq!(run.cluster.replicas_of(0, "key").len(), usize::from(to));
-    run.verify(seed, true)
-}
-
-/// The ring's number of replicas, and the one that it is changing to.
-fn replicas(cluster: &Cluster, node: usize) -> (u8, Option<u8>) {
-    let view = cluster.view(node).expect("it runs");
-    (view.replicas, view.next_replicas)
 }

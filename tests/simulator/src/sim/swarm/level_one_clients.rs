@@ -1,4 +1,4 @@
-//! Clients that set, delete and get keys at level one throughout an outage. Each stays with one node.
+//! Clients that set, delete and get keys at level one throughout the faults. Each stays with one node.
 //!
 //! A key is soon replaced by a new one, so that many keys have their last writes during a fault. Commands for other keys of
 //! their partitions cause takeovers.
@@ -9,14 +9,15 @@ use std::sync::Arc;
 use memring_engine::state::Shared;
 use memring_protocol::entry::Body;
 use memring_protocol::key::Key;
+use memring_protocol::ring::Epoch;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 use memring_store::Access;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::padding::{padding, without_padding};
 use super::presence::Presence;
-use super::{padding, without_padding};
 use crate::check::evictable::Memory;
 use crate::check::last_write::{Observation, Write, check_last_write};
 use crate::check::registers::Violation;
@@ -29,8 +30,8 @@ use crate::sim::steps::key_of;
 /// The keys in use at a time.
 const ACTIVE_KEYS: usize = 8;
 
-/// No run uses more keys.
-const KEYS_MAX: usize = 2048;
+/// No run uses more keys. After the last ones, clients only read.
+const KEYS_MAX: usize = 384;
 
 /// A key gets up to this many writes.
 const WRITES_PER_KEY: usize = 7;
@@ -97,6 +98,8 @@ pub(super) struct LevelOneClients {
     recent: Vec<RecentWrite>,
     /// By node: when it was seen without its items.
     losses_us: Vec<Vec<u64>>,
+    /// By node: its epoch at the last update. A new config can take copies away.
+    epochs: Vec<Epoch>,
     has_large_values: bool,
     pub(super) done: usize,
 }
@@ -116,6 +119,7 @@ impl LevelOneClients {
             busy: vec![Vec::new(); cluster.size()],
             recent: Vec::new(),
             losses_us: vec![Vec::new(); cluster.size()],
+            epochs: vec![Epoch(1); cluster.size()],
             has_large_values,
             done: 0,
         };
@@ -138,6 +142,7 @@ impl LevelOneClients {
         match self.random.random_range(0..10) {
             0 => drop(cluster.request_line(node, UNANSWERED, &format!("touch {} 0", neighbour(&self.keys[key].name)))),
             1..4 => self.start_read(cluster, key, node),
+            _ if self.keys[key].writes_left == 0 && self.keys.len() == KEYS_MAX => self.start_read(cluster, key, node),
             _ if self.keys[key].writes_left == 0 => self.active[slot] = self.create_key(cluster),
             _ => self.start_write(cluster, key, node),
         }
@@ -150,7 +155,13 @@ impl LevelOneClients {
     /// Records the replies that have arrived, and which nodes have the recent writes.
     pub(super) fn update(&mut self, cluster: &mut Cluster, presence: &Presence) {
         for &node in &presence.exited {
-            self.note_loss(cluster.now_us(), node);
+            self.losses_us[node].push(cluster.now_us());
+        }
+        for node in 0..cluster.size() {
+            let Some(epoch) = cluster.shared(node).map(|shared| shared.topology().epoch()) else { continue };
+            if std::mem::replace(&mut self.epochs[node], epoch) != epoch {
+                self.losses_us[node].push(cluster.now_us());
+            }
         }
 
         for (command, response) in self.open.take_ended(cluster) {
@@ -177,13 +188,8 @@ impl LevelOneClients {
         }
     }
 
-    /// Records that a node may have lost items: it has exited, has emptied a copy, or has given one away.
-    pub(super) fn note_loss(&mut self, now_us: u64, node: usize) {
-        self.losses_us[node].push(now_us);
-    }
-
     /// Checks the gets, and what each replica holds after the faults.
-    pub(super) fn check(&mut self, cluster: &Cluster, may_evict: bool) -> Vec<Violation> {
+    pub(super) fn check(&mut self, cluster: &Cluster, viewer: usize, may_evict: bool) -> Vec<Violation> {
         let mut violations = Vec::new();
 
         for key in &mut self.keys {
@@ -191,7 +197,7 @@ impl LevelOneClients {
             key.note_term(cluster);
 
             let span_us = cluster.now_us()..cluster.now_us();
-            for replica in cluster.replicas_of(0, &key.name) {
+            for replica in cluster.replicas_of(viewer, &key.name) {
                 let (term_ballot, value) = (key.term_ballot, value_on(cluster, replica, &key.name));
                 let span_us = span_us.clone();
                 key.reads.push(Observation {
@@ -212,10 +218,10 @@ impl LevelOneClients {
     }
 
     /// Finds a key whose replicas have different values, although none has evicted it.
-    pub(super) fn differing_key(&self, cluster: &Cluster) -> Option<&str> {
+    pub(super) fn differing_key(&self, cluster: &Cluster, viewer: usize) -> Option<&str> {
         let mut names = self.keys.iter().filter(|key| !key.may_be_evicted(cluster)).map(|key| key.name.as_str());
         let differs = |name: &&str| {
-            let mut values = cluster.replicas_of(0, name).into_iter().map(|node| value_on(cluster, node, name));
+            let mut values = cluster.replicas_of(viewer, name).into_iter().map(|node| value_on(cluster, node, name));
             let first = values.next();
             values.any(|value| Some(value) != first)
         };
@@ -227,7 +233,6 @@ impl LevelOneClients {
     }
 
     fn create_key(&mut self, cluster: &mut Cluster) -> usize {
-        assert!(self.keys.len() < KEYS_MAX, "the terms of further keys are not watched");
         let name = key_name(self.keys.len());
 
         // Half of the partitions have a leader from the start.
@@ -389,8 +394,13 @@ impl RecordedKey {
         let partition = key_of(&self.name).partition();
         let ballots = (0..cluster.size()).filter_map(|node| Some(cluster.held(node, &self.name)?.0.ballot));
 
-        self.term_ballot =
-            ballots.filter(|ballot| cluster.has_had_term(partition, *ballot)).fold(self.term_ballot, Ballot::max);
+        // A replica that continues without lost copies begins a term of its own, with the ballot of its mark.
+        let nodes = || (0..cluster.size()).filter_map(|node| cluster.shared(node));
+        let is_of_mark =
+            |ballot| nodes().any(|shared| shared.store.replication().eviction_mark(partition).ballot == ballot);
+
+        let terms = ballots.filter(|ballot| cluster.has_had_term(partition, *ballot) || is_of_mark(*ballot));
+        self.term_ballot = terms.fold(self.term_ballot, Ballot::max);
     }
 
     fn seen_ballot(&self, cluster: &Cluster) -> Ballot {

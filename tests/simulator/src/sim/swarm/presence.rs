@@ -3,16 +3,12 @@
 use std::sync::{Arc, Weak};
 
 use memring_engine::state::Shared;
-use memring_protocol::level::majority;
+use memring_protocol::ring::RingConfig;
 
-use super::plan::TIMEOUTS_MIN;
 use crate::sim::cluster::Cluster;
 
 /// How long the others may take to notice that a node has returned.
 pub(super) const NOTICED_WITHIN_US: u64 = 4_000_000;
-
-/// The shortest absence after which a node may be given up. Its last answer can be older than the fault.
-const GIVEN_UP_AFTER_US: u64 = TIMEOUTS_MIN.refound_after.as_micros() as u64 - 1_000_000;
 
 /// A time during which one node could not reach another, apart from gaps that were too short to notice.
 #[derive(Clone, Copy)]
@@ -58,16 +54,9 @@ impl Presence {
         }
     }
 
-    /// Whether `viewer` has the right to continue without `node`.
-    pub(super) fn may_be_given_up(&self, now_us: u64, viewer: usize, node: usize) -> bool {
-        let absence = self.absence(now_us, viewer, node).filter(|_| viewer != node);
-        absence.is_some_and(|absence| now_us - absence.since_us >= GIVEN_UP_AFTER_US)
-    }
-
-    /// Whether most nodes have that right, so that they may have agreed to continue without `node`.
-    pub(super) fn may_be_excluded(&self, now_us: u64, node: usize) -> bool {
-        let nodes = self.absences.len();
-        (0..nodes).filter(|viewer| self.may_be_given_up(now_us, *viewer, node)).count() >= majority(nodes)
+    /// For how long `viewer` has been unable to reach `node`, if it may still think so.
+    pub(super) fn absence_us(&self, now_us: u64, viewer: usize, node: usize) -> Option<u64> {
+        self.absence(now_us, viewer, node).map(|absence| now_us - absence.since_us)
     }
 
     /// Whether `node` is out of reach, or `viewer` may still think so.
@@ -93,6 +82,11 @@ impl Presence {
 
 pub(super) fn reaches(cluster: &Cluster, viewer: usize, node: usize) -> bool {
     cluster.is_up(node) && cluster.network.hears(viewer, node) && cluster.network.hears(node, viewer)
+}
+
+/// Returns the ring config of a running node.
+pub(super) fn config_of(cluster: &Cluster, node: usize) -> Option<Arc<RingConfig>> {
+    Some(Arc::clone(&cluster.shared(node)?.topology().layout()?.config))
 }
 
 fn process_of(cluster: &Cluster, node: usize) -> Weak<Shared> {
