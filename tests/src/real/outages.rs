@@ -4,6 +4,7 @@
 //! others have removed them. A lost copy counts as an evicted one, so Porcupine then allows misses. It checks every
 //! acknowledged write.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -210,13 +211,18 @@ fn run_client(ctx: &ClientContext, keys: u64, node: usize) -> Vec<Exchange> {
     let mut random = StdRng::seed_from_u64(ctx.seed ^ node as u64);
     let mut client = RecordingClient::new(&ctx.clients);
 
+    // Porcupine cannot search the orders of many writes in doubt. So after one, its key is only read until that succeeds.
+    let mut failed = BTreeSet::new();
+
     // Each value is written once, so that an old one cannot pass for a new one.
     for value in (10 + node as u64..).step_by(HOSTS).take_while(|_| !ctx.is_done()) {
         let key = key_name(random.random_range(0..keys));
         let actions = [KeyAction::Read, KeyAction::Read, KeyAction::Delete, KeyAction::Add(value)];
-        let request = meta(&key, *actions.choose(&mut random).expect("it is not empty"));
+        let action = *actions.choose(&mut random).expect("it is not empty");
+        let request = meta(&key, if failed.remove(&key) { KeyAction::Read } else { action });
 
         let is_answered = client.request(node, &key, request).is_ok_and(|exchange| !exchange.is_in_doubt());
+        failed.extend((!is_answered).then_some(key));
         pause(if is_answered { PAUSE } else { PAUSE_AFTER_FAILURE });
     }
     client.finish()
