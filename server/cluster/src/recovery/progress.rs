@@ -228,7 +228,10 @@ impl PartitionRecovery {
         // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed. Any
         // source may also have a write at level one that a copy has missed.
         let needs_all = self.token_count() > 0 || self.plan.has_spares || self.plan.state == CopyState::CatchingUp;
-        let awaits_source = needs_all && self.awaits(SourceStatus::Reachable, conditions);
+        // After a long absence, the links to the sources do not all return at once. A move must not wait for that.
+        let has_returned = self.plan.state == CopyState::CatchingUp && !self.plan.is_moving;
+        let awaits_source = (needs_all && self.awaits(SourceStatus::Reachable, conditions))
+            || (has_returned && self.awaits(SourceStatus::Down, conditions));
         let needed = self.plan.state.sources_needed(self.plan.replicas.len()).max(1);
 
         (self.finished_sources().count() >= needed && !awaits_source) || are_sources_exhausted
