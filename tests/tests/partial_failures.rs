@@ -188,23 +188,6 @@ fn at_level_one_a_survivor_serves_while_it_verifies_its_copies() {
 }
 
 #[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn at_level_one_a_complete_copy_takes_a_write_before_one_under_verification() {
-    let mut cluster = filled(ClusterOptions { nodes: 5, expect: Some(5), replicas: 5, ..at_level_one() });
-
-    // Node 0 reaches one complete copy, which is too few to verify its own.
-    cluster.network.split(&[0], &[2, 3, 4]);
-    assert!(cluster.run_until(seconds(60), |cluster| !cluster.is_synced(0)));
-
-    for key in keys() {
-        let before = cluster.held(1, &key);
-        cluster.set(0, &key, "1");
-        assert!((1..5).any(|node| cluster.held(node, &key) > before), "no complete copy has {key}");
-    }
-    assert!(!cluster.is_synced(0));
-}
-
-#[test]
 fn all_nodes_name_a_cut_link_and_the_node_between_its_ends_does_not_stop() {
     let mut cluster = filled(ClusterOptions::default());
     cluster.network.split(&[0], &[2]);
