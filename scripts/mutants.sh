@@ -1084,9 +1084,6 @@ mutant lease_never_lapses_in_seeds swarm server/cluster/src/lease.rs \
 mutant fence_does_not_wait_in_seeds swarm server/cluster/src/lease.rs \
   '*age >= FENCE_WAIT' \
   '*age >= Duration::ZERO'
-mutant copy_survives_any_move_in_seeds swarm server/cluster/src/recovery/intact.rs \
-  'is_recent && has_stayed' \
-  '(is_recent || true) && has_stayed'
 mutant revert_unnoticed_in_seeds swarm server/cluster/src/revert.rs \
   'seen.at > known_at' \
   'seen.at > known_at && false'

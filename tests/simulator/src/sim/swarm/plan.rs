@@ -32,6 +32,14 @@ const NOTICED_WITHIN_MS: u64 = 9_000;
 /// No further fault begins after this time, unless it follows an absence of minutes.
 const BEGINS_MAX_MS: u64 = 75_000;
 
+/// One in so many seeds replaces a node during its long absence, if that lasts for two moves. Independent faults seldom
+/// follow each other in this way.
+const REPLACES_EVERY: u64 = 6;
+
+/// When a node joins in such a seed, when clients overwrite items with a short TTL, and when another node is drained.
+const REPLACEMENT_MS: [(Fault, Range<u64>); 3] =
+    [(Fault::Join, 1_000..35_000), (Fault::Expiry, 34_000..42_000), (Fault::Drain, 50_000..57_000)];
+
 /// Spreads consecutive seeds over the pairs. It shares no factor with their number.
 const PAIR_STRIDE: usize = 131;
 
@@ -63,6 +71,7 @@ pub(super) struct Step {
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) faults: Vec<PlannedFault>,
+    pub(super) replaces_node: bool,
 }
 
 struct Planner<'a> {
@@ -87,7 +96,12 @@ impl Plan {
         let absence_ms = (is_slow || !(round + turn).is_multiple_of(3)).then(|| planner.add_long_absence(is_slow));
         planner.add_pair(pair, absence_ms);
         planner.add_others(pair);
-        Self { faults: planner.faults }
+
+        let replaces_node = seed % REPLACES_EVERY == 1 && absence_ms > Some(REPLACEMENT_MS[2].1.end);
+        let replacement =
+            REPLACEMENT_MS.map(|(fault, during_ms)| PlannedFault { fault, extent: Extent::One, during_ms });
+        planner.faults.extend(replacement.into_iter().filter(|_| replaces_node));
+        Self { faults: planner.faults, replaces_node }
     }
 
     pub(super) fn count(&self, fault: Fault) -> usize {
@@ -173,7 +187,12 @@ impl Planner<'_> {
             during_ms.end = during_ms.start + length_ms.max(2 * NEAR_MS);
 
             let extent = if fault == Fault::Force { Majority } else { One };
-            let fault = self.choose(&[Fault::Crash, Fault::Crash, Fault::Split, Fault::Freeze]);
+            if fault == Fault::Remove && self.random.random_bool(0.6) {
+                // The removed node keeps its lease for some of this time.
+                during_ms.end += LONG_ABSENCE_MS;
+            }
+
+            let fault = self.choose(&[Fault::Crash, Fault::Split, Fault::Split, Fault::Freeze]);
             let during_ms = during_ms.start - NOTICED_WITHIN_MS..during_ms.end;
             self.faults.push(PlannedFault { fault, extent, during_ms });
         }

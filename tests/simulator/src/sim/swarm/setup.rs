@@ -61,11 +61,15 @@ pub(super) struct Setup {
 impl Setup {
     pub(super) fn draw(random: &mut StdRng, seed: u64) -> (Self, Plan) {
         let is_slow = seed % SLOW_EVERY == SLOW_EVERY - 1;
-        let timeouts = if is_slow { DEFAULT_TIMEOUTS } else { draw_timeouts(random) };
+        let mut timeouts = if is_slow { DEFAULT_TIMEOUTS } else { draw_timeouts(random) };
         let options_ms = [timeouts.refound_after, timeouts.remove_after].map(|time| time.as_millis() as u64);
         let plan = Plan::draw(random, seed, options_ms, is_slow);
+        if plan.replaces_node {
+            timeouts.remove_after = DEFAULT_TIMEOUTS.remove_after;
+        }
 
         let members = match random.random_range(0..24) {
+            _ if plan.replaces_node => 3,
             0 => 1,
             1 | 2 => 2,
             3..12 => 3,
@@ -75,7 +79,10 @@ impl Setup {
             21 | 22 => random.random_range(6..=7),
             _ => random.random_range(8..=HOSTS_MAX),
         };
+
+        // With one replica, a removed node can serve its keys alone, and only the wait of the move protects them.
         let replicas = [1, 2, 3, 3, 3, 3, 3, 3, 4, 5][random.random_range(0..10)];
+        let replicas = if plan.has(Fault::Remove) && seed % 2 == 1 { 1 } else { replicas };
         let others: Vec<u8> = (1..=5).filter(|other: &u8| (1..=2).contains(&other.abs_diff(replicas))).collect();
 
         let workloads = [Workload::Ordered, Workload::WithLevelOne, Workload::Unordered];
