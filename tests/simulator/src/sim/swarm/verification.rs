@@ -51,7 +51,11 @@ impl SwarmRun {
             Ok(()) => {
                 report.violations.extend(self.check_service(&members));
                 self.check_level_one(&members, &gaps, &mut report);
-                report.violations.extend(check_hits(&mut self.cluster, &members).0);
+
+                // The values that fill the memory are above the lower `-I`.
+                if !self.setup.varies_item_size {
+                    report.violations.extend(check_hits(&mut self.cluster, &members).0);
+                }
             }
             Err(violation) => report.violations.push(violation),
         }
