@@ -94,6 +94,10 @@ sim-events: ## thirty simulated nodes killed, stopped, rolled, scaled and lost, 
 repair: ## copies that differ become equal: a million items, a hundredth of them different, and the bytes that it takes
 	$(CARGO) test --locked --test cluster -- repair:: --include-ignored --nocapture
 
+model: ## all states of a model of one key through crashes, outages and moves, on three and five nodes
+
+short-model: ## CI's share of those scenarios
+
 races: ## two commands on one key, in all orders of their messages within a bound
 
 mutants: ## break one rule of the cluster at a time: the simulator must notice (MUTANTS="name name" runs some)

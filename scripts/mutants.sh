@@ -22,7 +22,7 @@ export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECK
 
 # mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once, in a function) becomes its NEW; TEST must fail. TEST is
 # `sim`, `leases` (the part of it that is about them), `swarm`, the start of a scenario's name, or FILE/NAME for a test in another
-# file. cli:FILE/NAME is a test of real nodes.
+# file. cli:FILE/NAME is a test of real nodes, and model:NAME one of tests/model.
 mutant() {
   local name=$1 test=$2 file=$3
   shift 3
@@ -36,6 +36,7 @@ mutant() {
     sim) test=sim::no_acknowledged_write ;;
     leases) test=sim::each_lease ;;
     swarm) test=sim::no_swarm ;;
+    model:*) ;;
     */*) test=${test/\//::} ;;
     *) test=scenarios::$test ;;
   esac
@@ -44,9 +45,10 @@ mutant() {
 
 # run_test MUTANT TEST [SEED]: prints the test's output. One build has all mutants, and the variable MUTANT turns one on.
 run_test() {
-  local executable=cluster
-  if [[ $2 == cli:* ]]; then executable=cli; fi
-  MUTANT=$1 SIM_SEED=${3:-} SIM_SEEDS=$seeds "${command[@]}" --test "$executable" "${2#cli:}" -- --include-ignored --nocapture 2>&1
+  local executable=(--test cluster) filter=${2#cli:}
+  if [[ $2 == cli:* ]]; then executable=(--test cli); fi
+  if [[ $2 == model:* ]]; then executable=(--package memring-model) filter=${2#model:}; fi
+  MUTANT=$1 SIM_SEED=${3:-} SIM_SEEDS=$seeds "${command[@]}" "${executable[@]}" "$filter" -- --include-ignored --nocapture 2>&1
 }
 
 # passes_unmutated TEST LOG: whether the test that failed in LOG passes without a mutant. Of a search through seeds, only the seed
@@ -1090,6 +1092,33 @@ mutant revert_unnoticed_in_seeds swarm server/cluster/src/revert.rs \
 mutant flush_holds_nothing_in_seeds swarm server/engine/src/state/flush/holds.rs \
   'key.as_bytes().starts_with(&hold.prefix)' \
   'key.as_bytes() == &hold.prefix[..]'
+mutant survivor_is_trusted model:small_scenarios server/cluster/src/recovery/state.rs \
+  '_ => Proof { vouchers: needed, gives_up: finished < needed },' \
+  '_ => Proof { vouchers: needed.min(finished), gives_up: finished < needed },'
+mutant missing_source_leaves_no_mark model:small_scenarios server/cluster/src/recovery/state.rs \
+  'gives_up: finished < needed },' \
+  'gives_up: false },'
+mutant lease_never_expires model:small_scenarios server/cluster/src/lease.rs \
+  '*age < LEASE_TIME' \
+  '*age < Duration::MAX'
+mutant later_config_extends_lease model:small_scenarios server/cluster/src/lease.rs \
+  ' && member <= own' \
+  ''
+mutant half_holds_lease_in_move model:small_scenarios server/cluster/src/lease.rs \
+  'if is_moving {' \
+  'if is_moving && false {'
+mutant one_replica_fences model:small_scenarios server/cluster/src/lease.rs \
+  'adopted >= vouchers_needed(replicas)' \
+  'adopted + 1 >= vouchers_needed(replicas)'
+mutant fence_does_not_wait model:small_scenarios server/cluster/src/lease.rs \
+  '*age >= FENCE_WAIT' \
+  '*age >= Duration::ZERO'
+mutant copy_survives_any_move model:small_scenarios server/cluster/src/recovery/intact.rs \
+  'is_recent && has_stayed' \
+  '(is_recent || true) && has_stayed'
+mutant copy_survives_unmerged model:small_scenarios server/cluster/src/recovery/intact.rs \
+  'then.replicas || has_merged' \
+  'then.replicas || has_merged || true'
 mutant mark_refuses_level_one outages/keys_at_level_one server/engine/src/replica/mod.rs \
   'None if stamp > held.eviction_mark().stamp' \
   'None if false'

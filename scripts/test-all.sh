@@ -8,7 +8,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-untimed=(test lint gate slow-tests sim swarm sim-events repair races hostile-input shuttle licences semver instructions import eviction
+untimed=(test lint gate slow-tests sim swarm sim-events repair short-model model races hostile-input shuttle licences semver instructions import eviction
   recent-chunks shares planned busy-restarts chart interface e2e client uring short-mutants mutants old-kernel page top container packages systemd manual
   large-values kubernetes short-faults faults upgrade fuzz mirror crates pgo release-files cargo-install arm musl macos)
 # A busy machine can fail these.
@@ -80,6 +80,8 @@ run_part() {
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
       ;;
     repair) simulate "repair of a million items" RUST_TEST_THREADS=1 --test cluster -- repair::a_million --ignored ;;
+    short-model) simulate "small scenarios of the model" RUST_TEST_THREADS=1 --package memring-model -- ;;
+    model) simulate "the model of outages" RUST_TEST_THREADS=1 --package memring-model -- --ignored ;;
     races) simulate "all small races" RUST_TEST_THREADS=1 --test cluster -- races::every --ignored ;;
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
     shuttle) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
@@ -115,7 +117,7 @@ run_part_with_binary() {
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release \
         --skip growth::one_shard --skip races::every --skip saturated_processors
-      step "tests of the benchmarks" cargo test --locked --workspace --exclude memring-benches --bins -- --include-ignored
+      step "tests of the benchmarks" cargo test --locked --workspace --exclude memring-benches --exclude memring-model --bins -- --include-ignored
       ;;
     large-values)
       step "a shard of more than 4 GiB" cargo test --locked --lib -- growth::one_shard --ignored
