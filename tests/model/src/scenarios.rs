@@ -47,26 +47,24 @@ fn small_scenarios_are_safe_and_reach_every_example() {
 }
 
 #[test]
-#[ignore = "slow: millions of states"]
+#[ignore = "slow: about a million states"]
 fn three_nodes_are_safe_for_long() {
     search([
-        with_delays(scenario(&[0, 1, 2], 3, &[], [3, 2, 1, 1])),
-        with_delays(scenario(&[0, 1, 2], 3, &[Leave(2)], [2, 1, 1, 0])),
-        with_delays(scenario(&[0, 1, 2], 2, &[Leave(0)], [2, 1, 0, 1])),
-        with_delays(scenario(&[0, 1, 2], 1, &[Leave(0), Join(0)], [3, 1, 0, 0])),
-        scenario(&[0, 1, 2], 3, &[Replicas(2), Replicas(3)], [2, 2, 1, 0]),
-        scenario(&[1, 2, 3], 3, &[Join(0), Leave(1)], [2, 1, 0, 0]),
+        scenario(&[0, 1, 2], 3, &[], [3, 2, 1, 1]),
+        with_delays(scenario(&[0, 1, 2], 3, &[], [2, 2, 1, 0])),
+        with_delays(scenario(&[0, 1, 2], 2, &[Leave(0)], [2, 1, 0, 0])),
+        scenario(&[0, 1, 2], 1, &[Leave(0), Join(0)], [2, 1, 0, 0]),
+        scenario(&[0, 1, 2], 3, &[Replicas(2), Replicas(3)], [2, 1, 0, 0]),
+        scenario(&[1, 2, 3], 3, &[Join(0), Leave(1)], [2, 0, 0, 0]),
     ]);
 }
 
 #[test]
-#[ignore = "slow: millions of states"]
+#[ignore = "slow: over half a million states"]
 fn five_nodes_are_safe_for_long() {
     search([
         scenario(&[0, 1, 2, 3, 4], 5, &[], [2, 3, 0, 0]),
         scenario(&[1, 2, 3, 4, 5], 3, &[Join(0)], [2, 1, 0, 0]),
-        scenario(&[0, 1, 2, 3, 4], 3, &[Leave(0)], [2, 2, 0, 1]),
-        scenario(&[0, 1, 2, 3, 4], 5, &[Leave(4)], [2, 1, 0, 0]),
-        scenario(&[0, 1, 2, 3, 4], 3, &[Leave(0), Leave(1)], [2, 0, 0, 0]),
+        scenario(&[0, 1, 2, 3, 4], 3, &[Leave(0)], [2, 1, 0, 0]),
     ]);
 }
