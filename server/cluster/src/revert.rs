@@ -13,7 +13,7 @@ use memring_protocol::version::SLOTS_MAX;
 
 use crate::now::Mono;
 
-/// With more peers than two full rings have, all are forgotten.
+/// With more processes than two full rings have, all are forgotten.
 const PEERS_MAX: usize = 2 * SLOTS_MAX as usize;
 
 /// What a process has exchanged with each of its peers.
@@ -24,8 +24,9 @@ pub struct RevertDetector {
     received: LiteMap<NodeName, LastAnswer>,
     /// No answer that is missing there came after this time.
     forgotten_at: Mono,
-    /// The latest time that each peer has reported, with the peer's generation.
-    reported: LiteMap<NodeName, LastAnswer>,
+    /// The latest time that each process has reported, by name and generation. Ended processes stay, because a snapshot
+    /// can be older than the last restart.
+    reported: LiteMap<(NodeName, u64), u64>,
 }
 
 impl RevertDetector {
@@ -45,14 +46,14 @@ impl RevertDetector {
         let reported = ping.last_answer?;
         let at = if reported.generation == self.generation { reported.at } else { 0 };
 
-        let known = self.reported.get(&ping.name).filter(|known| known.generation == ping.generation);
-        let latest = LastAnswer { generation: ping.generation, at: known.map_or(at, |known| known.at.max(at)) };
+        let process = (ping.name.clone(), ping.generation);
+        let latest = self.reported.get(&process).map_or(at, |known| at.max(*known));
         if self.reported.len() >= PEERS_MAX {
             self.reported.clear();
         }
 
-        self.reported.insert(ping.name.clone(), latest);
-        Some(latest)
+        self.reported.insert(process, latest);
+        Some(LastAnswer { generation: ping.generation, at: latest })
     }
 
     /// Records the answer to a ping. Returns whether the peer has seen a later state of this process.
@@ -110,6 +111,17 @@ mod tests {
         assert!(!exchange(&mut guest, &mut peer, &[10, 20, 30]));
 
         assert!(exchange(&mut snapshot, &mut peer, &[1000]));
+    }
+
+    #[test]
+    fn a_process_notices_a_revert_to_a_snapshot_from_before_a_restart() {
+        let [mut guest, mut snapshot] = [1, 1].map(RevertDetector::new);
+        let mut peer = RevertDetector::new(2);
+        assert!(!exchange(&mut snapshot, &mut RevertDetector::new(2), &[10]));
+        assert!(!exchange(&mut guest, &mut peer, &[10, 20, 30]));
+        assert!(!exchange(&mut RevertDetector::new(3), &mut peer, &[1, 2]));
+
+        assert!(exchange(&mut snapshot, &mut peer, &[11]));
     }
 
     #[test]
