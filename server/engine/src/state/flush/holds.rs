@@ -185,7 +185,8 @@ mod tests {
         assert_eq!(["a1", "b1"].map(|key| is_held(7499, key)), [false, true]);
 
         assert!(!is_held(7500, "b1") && !shared.flushes().release(Stamp(2)));
-        assert!(shared.clock.latest().unix_ms() >= at(7500).cluster.0);
+        let next = shared.clock.stamp(at(5000).cluster, Slot::new(1).expect("a slot"), Stamp::ZERO);
+        assert_eq!(next.unix_ms(), at(7500).cluster.0);
     }
 
     #[test]
